@@ -190,7 +190,9 @@ class LossWatch:
         self._number = max(self._number + 1, position["utc"])  # the time keeps it rising if a crash loses the count
         mark = Mark(self._number, position["offset"], position["utc"])
         if self._last_run is not None:
-            mark = await self._continue_last_run(self._last_run, found, mark)
+            if self._last_run["is_moved"]:
+                await self._follow_move(database, self._last_run, found, mark, position["formers"])
+            mark = self._continue_last_run(found, mark)
         elif found.mark is not None and found.mark.number > self._number:  # of a gateway with a copy of our card
             self._expected.change_writer()
             self._has_mark = False
@@ -257,19 +259,25 @@ class LossWatch:
         )
         self._check_at = self._now() + (CHECK_S if found.can_read_rows else UNREADABLE_CHECK_S)
 
-    async def _continue_last_run(self, last_run: LastRun, found: Found, mark: Mark) -> Mark:
+    async def _follow_move(
+        self, database: Database, last_run: LastRun, found: Found, now: Mark, formers: list[FormerWriter]
+    ) -> None:
+        """Tell the broker if this is a new database, rather than the old one or its copy at a new address."""
+        if last_run["has_other_series"]:
+            self._expected.forget_rows()
+        if found.mark is None:
+            former_ids = [writer["id"] for writer in formers if await self._has_written_here(database, writer, now)]
+            self._expected = Expected(start=now)
+            await self._tell_broker(
+                left_at=(now.offset, now.utc), former_ids=former_ids, expected=vars(self._expected), must_save=True
+            )
+        last_run["is_moved"], self._must_save = False, True
+
+    def _continue_last_run(self, found: Found, mark: Mark) -> Mark:
         """Return ``mark``, numbered after the stored one."""
-        expected = self._expected
-        if last_run["is_moved"]:
-            if last_run["has_other_series"]:
-                expected.forget_rows()
-            if found.mark is None:  # a new database, rather than the old one or its copy at a new address
-                self._expected = Expected(start=mark)
-                await self._tell_broker(left_at=(mark.offset, mark.utc), expected=vars(self._expected), must_save=True)
-            last_run["is_moved"], self._must_save = False, True
         if found.mark is not None:
-            if found.mark.number > expected.last.number:  # a later check has seen these, and freed their slots
-                expected.receipts = []
+            if found.mark.number > self._expected.last.number:  # a later check has seen these, and freed their slots
+                self._expected.receipts = []
             self._number = max(self._number, found.mark.number + 1)
         return mark._replace(number=self._number)
 
@@ -368,15 +376,21 @@ class LossWatch:
 
     # Former outputs
 
+    async def _has_written_here(self, database: Database, writer: FormerWriter, now: Mark) -> bool:
+        if writer["database"] == self._row.database_id:
+            return True
+        former = Expected.from_json(writer["expected"])
+        found = await asyncio.to_thread(database.inspect, former.writer, former.last, ())
+        return bool(found.mark or await LossSearch(database, former, found, now).mark_of_predecessor())
+
     async def _examine(self, database: Database, writer: FormerWriter, now: Mark) -> None:
         """If a former output has left this database, take over its rows, and report those that are lost."""
+        if not await self._has_written_here(database, writer, now):
+            await self._tell_broker(examined=writer["id"], expected={})
+            return
         former = Expected.from_json(writer["expected"])
         found = await asyncio.to_thread(database.inspect, former.writer, former.last, former.receipts)
         search = LossSearch(database, former, found, now)
-        is_here = writer["database"] == self._row.database_id or found.mark or await search.mark_of_predecessor()
-        if not is_here:
-            await self._tell_broker(examined=writer["id"], expected={})
-            return
         if writer["series"] != self._row.series_id:  # this output would look for them under another name
             former.forget_rows()
         if found.mark is not None and found.mark.number > former.last.number:

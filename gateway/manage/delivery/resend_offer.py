@@ -1,7 +1,7 @@
 """Find the part of the history that a destination has never been sent, so that its page can offer the resend.
 
-That is what arrived before the destination took a topic, or before its values went to another server or table. It is
-no gap, since nothing was promised then. Times are UTC ms.
+That is what arrived before the destination took a topic. It is no gap, since nothing was promised then.
+Times are UTC ms.
 """
 
 import contextlib
@@ -12,15 +12,11 @@ from typing import Final, NamedTuple
 
 from gateway.broker.report.state import Destination, stored_destinations
 from gateway.broker.report.traffic_summary import Seen, seen_in
-from gateway.common.base.destinations import output_name
-from gateway.common.changes.differences import KEY
 from gateway.common.installation import audit_log
-from gateway.common.settings.groups.output import moves_rows
 from gateway.common.status.resend import ALL_SOURCES
 from gateway.common.util.filter_index import index_of
 from gateway.common.util.times import parse_time
 from gateway.manage.delivery.stored_report import read_stored
-from gateway.manage.editing.recording import read_records
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.source_lookup import traffic_rows
 
@@ -42,7 +38,7 @@ def offer_for(gateway: Gateway, name: str, queue: str, kept_since: int) -> Offer
     known = [one for one in stored_destinations(stored.rows).values() if one.name == queue and not one.end]
     if not known:
         return None
-    beginnings = [one for one in _beginnings(gateway, known[0]) if one.at > max(kept_since, stored.now - OFFERED_MS)]
+    beginnings = [one for one in _beginnings(known[0]) if one.at > max(kept_since, stored.now - OFFERED_MS)]
     if not beginnings:
         return None
     resends, rows = _resends(gateway, {name, queue}), traffic_rows(gateway)
@@ -83,16 +79,11 @@ class _Beginning(NamedTuple):
         )
 
 
-def _beginnings(gateway: Gateway, destination: Destination) -> Iterator[_Beginning]:
+def _beginnings(destination: Destination) -> Iterator[_Beginning]:
     present = [taken for taken in destination.taken if not taken.last]
     for taken in present:
         earlier = [other.filter for other in destination.taken if other.first < taken.first]
         yield _Beginning(taken.first or destination.start, [taken.filter], earlier)
-    name = output_name(destination.name)
-    for record in read_records(gateway) if name else ():
-        own = [one for one in record["differences"] if len(one["path"]) == KEY and one["path"][:2] == ["output", name]]
-        if any(moves_rows(one["path"][-1], one["before"], one["after"]) for one in own):
-            yield _Beginning(record["time_ms"], [taken.filter for taken in present], [])
 
 
 def _resends(gateway: Gateway, names: set[str]) -> list[_Resend]:

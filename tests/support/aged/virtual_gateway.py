@@ -80,12 +80,11 @@ class VirtualGateway(contextlib.ExitStack):
         assert done.out, f"{line}: {done}"
         return json.loads(done.out)
 
-    def wire(self, client_id, version=4, clean=True, props=(), password=None, will=None, user=None):
+    def wire(self, client_id, version=4, clean=True, props=(), password=None, will=None, user=None, keep_alive=0):
         """Connect through the control socket, as the gateway's own processes do. The user defaults to the client id."""
         wire = self.enter_context(Wire(control_client.open_tunnel(self._control), version))
-        wire.send(
-            mqtt.connect(client_id, version, clean, 0, will, props, username=user or client_id, password=password)
-        )
+        login = {"username": user or client_id, "password": password}
+        wire.send(mqtt.connect(client_id, version, clean, keep_alive, will, props, **login))
         wire.expect(mqtt.CONNACK, code=0)
         return wire
 

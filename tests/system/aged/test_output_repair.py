@@ -139,10 +139,54 @@ def test_database_that_an_output_returns_to_gets_what_has_arrived_meanwhile(site
     site.send("a")
     site.run("output set db --url http://second.invalid")
     site.send("b")
+    written = []
+    database.on_write = lambda points, _: written.extend(points)
     site.run("output set db --url http://first.invalid")
     site.send("c")
     assert site.settled(database) == ("abc", [])
-    assert site.databases["http://second.invalid"].names == {"b"}
+    assert not any(b"metric=a" in point for point in written)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "result"),
+    [
+        ("", ("bce", [])),
+        ("history erase --yes", ("e", ["table_lost"])),
+        ("output set db --no-auto-resend", ("e", ["table_lost"])),
+    ],
+)
+def test_empty_database_that_an_output_moves_to_gets_the_past_or_has_a_gap(site, obstacle, result):
+    site.send("a")
+    since = site.gateway.moment()
+    site.send("b")
+    site.add()
+    site.run(f"resend db --since {since}")
+    site.send("c")
+    if obstacle:
+        site.run(obstacle)
+    site.run("output set db --url http://second.invalid")
+    site.send("e")
+    assert site.settled(site.databases["http://second.invalid"]) == result
+
+
+def test_younger_database_of_a_former_output_gets_the_past_of_one_that_moves_there(site):
+    site.add()
+    site.send("a")
+    younger = site.add("other", "second")
+    site.send("b")
+    site.run("output remove other")
+    site.run("output set db --url http://second.invalid")
+    assert site.settled(younger) == ("ab", [])
+
+
+def test_another_tag_doubles_no_row_although_the_mark_cannot_be_kept(site):
+    site.databases["http://first.invalid"].no_mark_reason = "the token may only write"
+    database = site.add()
+    site.send("a")
+    written = []
+    database.on_write = lambda points, _: written.extend(points)
+    site.run("output set db --tag hall=2")
+    assert (site.settled(database), written) == (("a", []), [])
 
 
 @pytest.mark.parametrize("options", ["", "--no-auto-resend"])

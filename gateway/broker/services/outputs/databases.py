@@ -1,7 +1,7 @@
 """Follow the databases while outputs come, move and go, so that a repair restores all that the gateway has written."""
 
 import secrets
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from typing import Any, final
 
 from gateway.broker.services.base import Context
@@ -49,10 +49,18 @@ class Databases:
         reach = self._reaches[row.name]
         reach.database, reach.series = row.database_id, row.series_id
 
-    def move(self, row: OutputRow, record: OutputRecord, stored: LogPosition) -> Reach:
-        """An output has left its database for another one. Return its new reach."""
-        self._leave(row.name, record, stored)
+    def move(self, row: OutputRow, record: OutputRecord, stored: LogPosition, former_ids: Iterable[str]) -> Reach:
+        """An output has left its database for another one, to which these former outputs have written.
+
+        Return its new reach. That has the past of the old database if the new one lacks it.
+        """
+        formers = [self._formers[id] for id in former_ids if id in self._formers]
+        left = self._leave(row.name, record, stored).reach
         reach = self._reaches[row.name] = _new_reach(row, stored.utc)
+        is_same_database = left.database == row.database_id  # under other tags, in which a resend would double the rows
+        has_past = is_same_database or any(0 < former.reach.oldest <= left.oldest for former in formers)
+        if not has_past:
+            reach.take_in(left)
         return reach
 
     def remove(self, name: str, record: OutputRecord, stored: LogPosition) -> None:

@@ -109,8 +109,14 @@ class Repair:
         self._save()
 
     def move_to(self, reach: Reach) -> None:
-        """The output has found itself in another database, which gets whatever is already on its way."""
+        """The output has found itself in another database, which lacks all that ``reach`` has.
+
+        It also gets whatever is already on its way.
+        """
         self.reach = reach
+        if reach.oldest:
+            self._record_loss(0, reach.oldest, is_certain=True)
+            self._context.send_current_values(self._queue)
         reach.add_current_values((arrived, arrived) for arrived in self._current_values if 0 < arrived < reach.since)
         if self.record.loss is not None:
             reach.reach_back(self.record.loss.first)
