@@ -7,6 +7,7 @@ names them by ``sid``, their stored id, and they may have ended since. ``queues`
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.client.policy import may_read_engine
+from gateway.broker.core.log import interruptions
 from gateway.broker.core.log.outcomes import is_device
 from gateway.broker.core.log.quota_shares import steady_quota
 from gateway.broker.core.model.broker_state import Core
@@ -47,6 +48,10 @@ class OutcomePort:
 
     def take_possible_doubles(self) -> dict[str, Doubles]:
         return conversion_of(self._core).exact_times.possible_doubles.take()
+
+    def heard_until(self, now: int) -> int:
+        """Return the UTC ms up to which each connected device is known to have been alive. ``now`` is monotonic."""
+        return self._core.utc_at(interruptions.heard_until(self._core, now))
 
     def take_misdated(self) -> list[Misdated]:
         """Return the deliveries that steps of the clock have shown to be misdated since the last call."""

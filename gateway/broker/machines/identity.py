@@ -168,19 +168,19 @@ class Machines:
                     else:
                         self._in_use.add(topic, name)
                         self._topics.setdefault(name, []).append(topic)
-        filters: dict[str, str] = {}
+        filters: dict[str, list[str]] = {}
         for rule in rules:
             for part in rule.parts:
                 if part.is_node:
                     self._nodes.add(part.filter)
                 if not self.is_shared(part.filter):
                     self._declared.add(part.filter, _name_of_rule(rule, known))
-                    filters.setdefault(_name_of_rule(rule, known), part.filter)
+                    filters.setdefault(_name_of_rule(rule, known), []).append(part.filter)
         clients.sort(key=lambda machine: machine.client.heard if machine.client else 0)  # a successor comes last
         for machine in clients:
             self._add_carrier(machine, filters)
 
-    def _add_carrier(self, machine: Machine, filters: Mapping[str, str]) -> None:
+    def _add_carrier(self, machine: Machine, filters: Mapping[str, list[str]]) -> None:
         """Give all topics of a client to its only declared source. ``filters`` are those of the declared sources."""
         declared = {topic: self._declared.around(topic) for topic in machine.topics}
         names = {name for found in declared.values() for name in found}
@@ -189,7 +189,7 @@ class Machines:
             self._carriers.setdefault(machine.name, machine)
         elif len(names) == 1:
             (name,) = names
-            if not any(_is_of_another(topic, machine.topics[topic], filters[name]) for topic in further):
+            if not any(_is_of_another(topic, machine.topics[topic], own) for topic in further for own in filters[name]):
                 self._carriers[name] = machine
                 self.declared_names[machine.name] = name
 

@@ -323,6 +323,14 @@ class Recorder:
         topics, since = self._port.state.cut_off.pop(client_id)
         self._port.state.returned.append((topics, since, at))
 
+    def topics_replaced(self, client_id: str, replaced: list[str], at: int) -> None:
+        """End the interruption of some topics of a publisher, since another device now sends in their place."""
+        cut_off = self._port.state.cut_off
+        topics, since = cut_off.pop(client_id)
+        self._port.state.returned.append((replaced, since, at))
+        if others := sorted(set(topics) - set(replaced)):
+            cut_off[client_id] = (others, since)
+
     def clients_retired(self, is_retired: Callable[[str], bool]) -> None:
         """Drop the open interruptions of the client ids that will not return."""
         cut_off = self._port.state.cut_off

@@ -13,8 +13,10 @@ In the layout "fields", it has the values of one message and time, each under it
 
 import re
 from typing import Final
+from zlib import crc32
 
 MEASUREMENT: Final = "values"
+TOPIC_CHARS_MAX: Final = 1024  # in a tag
 
 # The tags, in this order. Only a point of an admitted line has the first, and only a part of a long text the last.
 GATEWAY_TAG: Final = ",gateway="
@@ -60,6 +62,13 @@ VALUE_POINT_PATTERN: Final = (
 
 _SPECIAL: Final = re.compile(r"[ ,=\\\x00-\x1f]|%(?=[0-9A-F]{2})")
 _ESCAPE: Final = re.compile(r"\\(.)|%([0-9A-F]{2})")
+
+
+def stored_topic(topic: str) -> str:
+    """Return the text under which a database has the values of a topic."""
+    if len(topic) <= TOPIC_CHARS_MAX:
+        return topic
+    return f"{topic[:TOPIC_CHARS_MAX]}~{crc32(topic.encode()):08x}"
 
 
 def escaped(text: str) -> str:

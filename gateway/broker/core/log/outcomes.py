@@ -22,9 +22,7 @@ from gateway.broker.core.model.message import NO_TIME, SYNCHRONISED, UNDATED, Me
 from gateway.broker.core.model.outcomes import (
     AT_RISK_MAX,
     CLEANED_MAX,
-    CLIENT_TOPICS_MAX,
     CONFIRMED,
-    CUT_OFF_MAX,
     DEAD,
     DEAD_LETTERED,
     DELIVERED,
@@ -42,8 +40,7 @@ from gateway.broker.core.model.outcomes import (
     Backdated,
     Ended,
 )
-from gateway.broker.core.model.session import Connection, Route, Session, Target, targets_of
-from gateway.broker.core.model.traffic import at_most, source_name
+from gateway.broker.core.model.session import Route, Session, Target, targets_of
 from gateway.common.base.commands import is_command
 from gateway.common.base.limits import users_of
 from gateway.common.status.drop_reasons import CONGESTED, EVICTED, QOS0_OFFLINE, REFUSED, SESSION_END
@@ -352,30 +349,6 @@ def cleaned(core: Core, session: Session) -> None:
         known[session.client_id] = known.get(session.client_id, 0) + int(session.backlog_length())
 
 
-def disconnected(core: Core, connection: Connection, session: Session, clean: bool) -> None:
-    """Note an interruption if a publisher of plain messages has lost its connection."""
-    outcomes = core.outcomes
-    if not outcomes.on or clean or core.stopping:
-        return
-    if connection.nodes:  # it is a Sparkplug node's
-        return
-    if connection.stamping.is_admitted_line:  # it queues meanwhile, and other lines may send the same topics
-        return
-    if connection.connect is None or not connection.connect.client_id:  # its return could not be recognised
-        return
-    topics = topics_of(connection)
-    if topics and session.client_id not in outcomes.cut_off:
-        if len(outcomes.cut_off) >= CUT_OFF_MAX:
-            reconnected(core, next(iter(outcomes.cut_off)), core.checked_at)
-        outcomes.cut_off[session.client_id] = (topics, int(connection.last_packet_at + core.arrivals.offset_ms))
-
-
-def topics_of(connection: Connection) -> list[str]:
-    """Return the sources for which a connection has published."""
-    names = [source_name(route.name) for route in connection.routes.values() if not route.is_blocked]
-    return at_most([name for name in names if name], CLIENT_TOPICS_MAX)
-
-
 def note_stop(core: Core, now: i64) -> None:
     """Note the sources that are sending at QoS 0: they are connected, or their usual pause has not passed."""
     traffic = core.outcomes.traffic
@@ -384,11 +357,3 @@ def note_stop(core: Core, now: i64) -> None:
         tally for tally in traffic.tallies.values() if now - tally.last < min(2 * tally.longest_pause, RHYTHM_MS_MAX)
     ]
     traffic.cut_off += [source.name for source in sending if source.at_qos0 and source.name]
-
-
-def reconnected(core: Core, client_id: str, now: i64) -> None:
-    """End the interruption that ``disconnected`` has noted for a publisher, if any."""
-    found = core.outcomes.cut_off.pop(client_id, None)
-    if found is not None:
-        topics, cut_off_at = found
-        core.outcomes.returned.append((topics, cut_off_at, int(now + core.arrivals.offset_ms)))

@@ -27,7 +27,6 @@ TOPIC_BYTES_MAX: Final = 1024  # longer topics are truncated
 ABSENCES_MAX: Final = 256  # between two collections; then they are handed to their sessions early
 MISSED_TOPICS_MAX: Final = 10_000  # likewise, in all absences
 CUT_OFF_MAX: Final = 1000
-CLIENT_TOPICS_MAX: Final = 32  # that stand for one client in a gap or an interruption; more are widened
 REJECTIONS_MAX: Final = 100  # between two collections; further gaps lack their sender
 CLEANED_MAX: Final = 100
 AT_RISK_MAX: Final = 200  # if a crash can lose messages of more destinations, it counts for all

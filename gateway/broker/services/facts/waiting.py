@@ -19,7 +19,10 @@ IN_TRANSIT_MS: Final = (
 
 
 def delivered_until(recorder: Recorder, resends: ResendPort, destination: Destination, query: Query) -> int:
-    """Return a UTC time in ms before the arrival of each message that is queued, inflight or held back for it."""
+    """Return a UTC time in ms before the arrival of each message that is queued, inflight or held back for it.
+
+    It is also before the silence of each device that may yet turn out to be dead.
+    """
     ledger = recorder.ledger
     now, ages = ledger.utc(), ledger.port.queues
     attribution = Attribution(query, ledger.destinations.by_id)
@@ -31,7 +34,8 @@ def delivered_until(recorder: Recorder, resends: ResendPort, destination: Destin
         )
     ]
     reader = QueueReader(ledger, recorder.replays.get)
-    times = [now - IN_TRANSIT_MS, *(first for first, _, _ in ages.paused(ledger.now()))]
+    times = [now - IN_TRANSIT_MS, ledger.port.heard_until(ledger.now())]
+    times += [first for first, _, _ in ages.paused(ledger.now())]
     for queue in reader.describe([destination.sid, *feeders], False, ages.delayed(ledger.now())):
         # The ranges of live traffic are much too wide, but an old message can be among it.
         times += [first for first, last, count in queue.waiting if queue.backlog or (count and last < now - LATE_MS)]

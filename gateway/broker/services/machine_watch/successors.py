@@ -33,19 +33,26 @@ def end_interruptions(
     for another machine until then.
     """
 
-    def taken_over_at(topics: list[str], since: int) -> int:
-        """Return when a successor has made up for the topics that were cut off at that time, or 0."""
-        rules = {rule.name: rule for topic in topics for rule in replaced.overlapping(topic)}
-        present = (part.filter for rule in rules.values() for part in rule.present_parts)
+    def rules_of(topics: list[str]) -> list[SourceRule]:
+        return list({rule.name: rule for topic in topics for rule in replaced.overlapping(topic)}.values())
+
+    def taken_over_at(rule: SourceRule, since: int) -> int:
+        """Return when a successor has made up for the machine's device that was cut off at that time, or 0."""
         ends: list[int] = []
-        for filter in present:
+        for filter in (part.filter for part in rule.present_parts):
             firsts = [one.times.first for one in records().sent_within(filter) if one.times.last >= since]
             ends += [first if first > since else max(since, joined.get(filter, 0)) for first in firsts]
         return min(ends, default=0)
 
+    def is_of(rule: SourceRule, topic: str) -> bool:
+        """A hub also has the topics of other machines, and those stay cut off."""
+        return rule in rules_of([topic]) or rule.name in records().names.names_of(topic)
+
     for client_id, (topics, since) in recorder.topics_cut_off().items():
-        if at := taken_over_at(topics, since):
-            recorder.client_replaced(client_id, at)
+        for rule in rules_of(topics):
+            if at := taken_over_at(rule, since):
+                recorder.topics_replaced(client_id, [topic for topic in topics if is_of(rule, topic)], at)
+                break  # the next check finds those of other machines
     for node, since in recorder.nodes_offline().items():
-        if at := taken_over_at([node], since):
-            recorder.node_back(node_of(node), at)
+        if ends := [at for rule in rules_of([node]) if (at := taken_over_at(rule, since))]:
+            recorder.node_back(node_of(node), min(ends))

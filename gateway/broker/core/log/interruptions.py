@@ -1,0 +1,119 @@
+"""Note for the completeness report which sources are cut off, because their publisher has lost its connection.
+
+The sources of a connection are those of its cached routes, so a message costs nothing here. The connection remembers
+only the sources that this cache lacks. Where names take too much room, filters stand for them.
+"""
+
+from typing import Final
+
+from mypy_extensions import i64
+
+from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.outcomes import CUT_OFF_MAX
+from gateway.broker.core.model.session import Connection, Route, Session
+from gateway.broker.core.model.traffic import at_most, source_name
+from gateway.common.base.line_protocol import stored_topic
+
+FEW_NAMES: Final = 32  # each client has room for so many
+CLIENT_NAMES_MAX: Final = 1000  # a client with more probably has a new topic for each message
+ALL_NAMES_MAX: Final = 20_000  # that are remembered, before each client gets only a few
+AWAITED_MS_MAX: Final = 450_000  # the timeout of a keep alive of 5 minutes
+
+
+def disconnected(core: Core, connection: Connection, session: Session, clean: bool) -> None:
+    """Note an interruption if a publisher of plain messages has lost its connection."""
+    outcomes = core.outcomes
+    if not outcomes.on or clean or core.stopping or connection.nodes or not _can_be_cut_off(connection):
+        return
+    topics = sources_of(core, connection)
+    if topics and session.client_id not in outcomes.cut_off:
+        if len(outcomes.cut_off) >= CUT_OFF_MAX:
+            _end(core, next(iter(outcomes.cut_off)), core.checked_at)
+        outcomes.cut_off[session.client_id] = (topics, int(connection.last_packet_at + core.arrivals.offset_ms))
+
+
+def _can_be_cut_off(connection: Connection) -> bool:
+    """A line queues meanwhile, and others may send its topics. The return of a client without an id is not noticed."""
+    connect = connection.connect
+    return not connection.stamping.is_admitted_line and connect is not None and connect.client_id != ""
+
+
+def reconnected(core: Core, connection: Connection, client_id: str, now: i64) -> None:
+    """End a publisher's interruption. It keeps its sources, since it may die again before it has sent for them."""
+    if client_id in core.outcomes.cut_off:
+        connection.earlier_sources = _end(core, client_id, now)
+
+
+def _end(core: Core, client_id: str, now: i64) -> list[str]:
+    topics, cut_off_at = core.outcomes.cut_off.pop(client_id)
+    core.outcomes.returned.append((topics, cut_off_at, int(now + core.arrivals.offset_ms)))
+    return topics
+
+
+def heard_until(core: Core, now: i64) -> i64:
+    """Return the monotonic time before which no interruption of a connected publisher can turn out to have begun.
+
+    A frozen device shows only when its keep alive ends. One with a long keep alive, or none, is not waited for.
+    """
+    earliest = now
+    for connection in core.connections:
+        is_awaited = connection.connected and 0 < connection.keep_alive_ms <= AWAITED_MS_MAX
+        if is_awaited and connection.last_packet_at < earliest and _is_device(connection):
+            earliest = connection.last_packet_at
+    return earliest
+
+
+def _is_device(connection: Connection) -> bool:
+    if connection.nodes:
+        return True
+    if connection.is_input or not _can_be_cut_off(connection):  # an input tells of its own interruptions
+        return False
+    if connection.earlier_sources or connection.uncached_sources:
+        return True
+    return any(_source_of(route) != "" for route in connection.routes.values())
+
+
+# The sources of a connection
+
+
+def sources_of(core: Core, connection: Connection) -> list[str]:
+    """Return the sources for which a connection has published."""
+    names = _all_sources(connection)
+    return sorted(names) if len(names) <= FEW_NAMES else _fitted(names, _room(core))
+
+
+def note_uncached(connection: Connection, route: Route) -> None:
+    name = stored_topic(_source_of(route))
+    if name and name not in connection.uncached_sources:
+        connection.uncached_sources = at_most([*connection.uncached_sources, name], FEW_NAMES)
+
+
+def keep_cached_sources(core: Core) -> None:
+    """Call it before the caches of routes are emptied."""
+    room = _room(core)
+    for connection in core.connections:
+        if connection.routes:
+            room += len(connection.earlier_sources)
+            connection.earlier_sources = _fitted(_all_sources(connection), room)
+            room -= len(connection.earlier_sources)
+
+
+def _source_of(route: Route) -> str:
+    return "" if route.is_blocked else source_name(route.name)
+
+
+def _all_sources(connection: Connection) -> set[str]:
+    names = {_source_of(route) for route in connection.routes.values()}
+    names.update(connection.earlier_sources)
+    names.update(connection.uncached_sources)
+    names.discard("")
+    return names
+
+
+def _room(core: Core) -> int:
+    cut_off = sum([len(topics) for topics, _since in core.outcomes.cut_off.values()])
+    return ALL_NAMES_MAX - cut_off - sum([len(connection.earlier_sources) for connection in core.connections])
+
+
+def _fitted(names: set[str], room: int) -> list[str]:
+    return sorted(names) if len(names) <= min(room, CLIENT_NAMES_MAX) else at_most(list(names), FEW_NAMES)

@@ -1,0 +1,115 @@
+"""A device that dies without a DISCONNECT: its interruption, and up to when a database is complete meanwhile."""
+
+import re
+import time
+
+import pytest
+
+from gateway.connectors.outputs.points import column_of
+from tests.support.aged.virtual_gateway import VirtualGateway
+from tests.support.aged.virtual_outputs import virtual_outputs
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.peers.memory_output import Database
+from tests.support.sparkplug import spb_bytes as spb
+
+SENSORS = [f"radio/sensor{number}" for number in range(151)]
+
+
+@pytest.fixture
+def database():
+    return Database()
+
+
+@pytest.fixture
+def gateway(tmp_path, database):
+    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"')
+    with virtual_outputs(lambda *_: [database]), VirtualGateway(tmp_path) as made:
+        made.run("output add influxdb db http://db.invalid --database plant -t '#'")
+        yield made
+
+
+def sending(gateway, client_id, topics, keep_alive=0):
+    wire = gateway.wire(client_id, keep_alive=keep_alive)
+    for topic in topics:
+        wire.publish_done(topic, b'{"level": 1}')
+    return wire
+
+
+def interrupted(gateway):
+    time.sleep(30)
+    return {row["source"] for row in gateway.json("report")["interruptions"] if row["ongoing"]}
+
+
+def complete_until(database):
+    return next(batch.complete.until for batch in reversed(database.facts) if batch.complete)
+
+
+def gaps_in(database):
+    return [gap for batch in database.facts for gap in batch.gaps]
+
+
+@pytest.mark.parametrize("is_node", [False, True])
+def test_time_since_a_frozen_device_was_heard_is_never_complete(gateway, database, is_node):
+    press = sending(gateway, "press", [] if is_node else ["hall/press"], keep_alive=60)
+    if is_node:
+        press.publish_done("spBv1.0/hall/NBIRTH/press", spb.nbirth(0, 0, gateway.machine.utc_ms, spb.metric("x", 1, 1)))
+    time.sleep(40)
+    press.ping()
+    heard = gateway.machine.utc_ms
+    time.sleep(15)
+    for _ in range(100):
+        assert heard - 2000 < complete_until(database) <= heard or gaps_in(database)
+        time.sleep(1)
+    assert {(gap.cause, round((gap.since - heard) / 1000)) for gap in gaps_in(database)} == {("connection", -1)}
+    assert gateway.machine.utc_ms - complete_until(database) < 15_000
+
+
+@pytest.mark.parametrize(("topics", "keep_alive"), [([], 60), (["hall/press"], 0), (["hall/press"], 3600)])
+def test_reader_or_device_that_need_not_be_heard_soon_holds_nothing_back(gateway, database, topics, keep_alive):
+    sending(gateway, "oven", ["hall/oven"]).send(mqtt.disconnect(4))
+    sending(gateway, "quiet", topics, keep_alive)
+    time.sleep(60)
+    assert gateway.machine.utc_ms - complete_until(database) < 15_000
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "short return", "full cache"])
+def test_dead_hub_interrupts_all_of_its_topics_and_no_other(gateway, monkeypatch, meanwhile):
+    hub = sending(gateway, "hub", SENSORS)
+    if meanwhile == "short return":
+        hub.close()
+        time.sleep(1)
+        hub = gateway.wire("hub")
+    elif meanwhile == "full cache":
+        for bound in ("MIN", "MAX"):
+            monkeypatch.setattr(f"gateway.broker.core.routing.route_cache.CACHE_BYTES_{bound}", 0)
+    sending(gateway, "neighbour", ["radio/other"])
+    hub.close()
+    assert interrupted(gateway) == set(SENSORS)
+
+
+def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):
+    hub = sending(gateway, "hub", SENSORS)
+    gateway.run(f"source add meter --topic {SENSORS[0]} --silence never")
+    time.sleep(20)
+    gateway.run("source replace meter --topic wired/meter --yes")
+    meter = sending(gateway, "meter", ["wired/meter"])
+    time.sleep(20)
+    hub.close()
+    time.sleep(20)
+    meter.publish_done("wired/meter", b'{"level": 1}')
+    assert interrupted(gateway) == set(SENSORS[1:])
+
+
+def test_client_with_a_topic_for_each_message_is_interrupted_under_their_prefix(gateway):
+    sending(gateway, "scanner", [f"scans/{number}" for number in range(1001)]).close()
+    assert interrupted(gateway) == {"scans/#"}
+
+
+@pytest.mark.parametrize("length", [300, 1100])
+def test_long_topic_is_interrupted_under_its_stored_source(gateway, database, length):
+    sending(gateway, "press", ["hall/" + "x" * length]).close()
+    time.sleep(30)
+    (point,) = database.rows
+    source = re.search(r"topic=([^,]*)", column_of(point)[1].decode())[1]
+    (pattern,) = {gap.source_pattern for gap in gaps_in(database)}
+    assert re.search(pattern, source) and not re.search(pattern, "hall/oven")
