@@ -14,6 +14,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.unset_clock import Misdated
 from gateway.broker.core.pressure.eviction import is_declared
+from gateway.broker.features.conversion.lags import Lag
 from gateway.broker.features.conversion.possible_doubles import Doubles
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.queue_ages import QueueAges
@@ -48,6 +49,9 @@ class OutcomePort:
 
     def take_possible_doubles(self) -> dict[str, Doubles]:
         return conversion_of(self._core).exact_times.possible_doubles.take()
+
+    def take_lags(self) -> list[Lag]:
+        return conversion_of(self._core).exact_times.lags.take()
 
     def heard_until(self, now: int) -> int:
         """Return the UTC ms up to which each connected device is known to have been alive. ``now`` is monotonic."""

@@ -15,6 +15,7 @@ from gateway.broker.core.model.outcomes import (
     Loss,
 )
 from gateway.broker.machines import sources
+from gateway.broker.report.lags import record_lag
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.records import ALL, INTERRUPTIONS, key_of_doubles
 from gateway.broker.report.replays import ReplayProgress, Unconfirmed
@@ -77,6 +78,8 @@ class OutcomeReader:
         outcomes.rejected = []
         for topic, (first, last, values) in self._ledger.port.take_possible_doubles().items():
             self._ledger.pending.add(key_of_doubles(sources.of_topic(topic)), first, last, values)
+        for topic, lag_ms, hour in self._ledger.port.take_lags():
+            record_lag(self._ledger.pending, sources.of_topic(topic), lag_ms, hour)
         self.collected_at = utc
 
     def collect_without_drops(self, sid: int) -> int:

@@ -23,6 +23,7 @@ from gateway.broker.report import stops
 from gateway.broker.report.archive import ArchiveRow, stored_rows
 from gateway.broker.report.attribution import Attribution
 from gateway.broker.report.closures import FILLING_PREFIX, Closed, stored_ignored
+from gateway.broker.report.lags import RecordedLags
 from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.records import (
     ALL,
@@ -100,6 +101,7 @@ class PeriodRecords:
         coarse = [row for row in rows if row.detail and self.touches(row.first, row.last)]
         self.merged_before = min(max(row.last for row in coarse), stored.now) if coarse else None
         self.attribution = Attribution(query, self.destinations)
+        self.lags = RecordedLags(self._intervals)
 
     def _add_declared(self) -> None:
         """Add the collectors that have had no persistent session since they were declared, and so have no records."""
@@ -121,6 +123,13 @@ class PeriodRecords:
 
     def touches(self, first: int, last: int) -> bool:
         return first - PADDING_MS <= self._query.last and last + PADDING_MS >= self._query.first
+
+    def concerns(self, gap: Gap) -> bool:
+        """Tell whether a gap's messages have arrived in the period, or may have had values of it."""
+        return self.touches(gap.first, gap.last) or any(
+            self.touches(first, last) and self.attribution.is_from_source(gap.id, source)
+            for source, first, last in self.lags.measured(gap)
+        )
 
     def _read(self, rows: list[ArchiveRow]) -> None:
         """Read the rows of the period, and those that can continue or close its gaps."""
@@ -186,8 +195,11 @@ class PeriodRecords:
 
     # Gaps
 
-    def gaps(self) -> Iterator[Gap]:
-        """Yield the gaps and interruptions of the period, less what has closed them."""
+    def gaps(self, by_own_time: bool = False) -> Iterator[Gap]:
+        """Yield the gaps and interruptions of the period, less what has closed them.
+
+        ``by_own_time`` adds those at other times that may have cost values of the period.
+        """
         # by destination and the kind of gap that they cancel, and then by source
         closing: dict[tuple[int, int], dict[str, list[_Cancellation]]] = {}
         for (id, source, _, kind), intervals in self._intervals.items():
@@ -205,8 +217,9 @@ class PeriodRecords:
             id, source, _cause, _kind = key
             if self.attribution.is_from_source(id, source):
                 for first, last, messages, merged in joined(intervals, join_distance(key, JOIN_MS)):
-                    if self.touches(first, last):
-                        yield from self._unfilled(Gap(*key, first, last, messages, merged))
+                    gap = Gap(*key, first, last, messages, merged)
+                    if self.concerns(gap) if by_own_time else self.touches(first, last):
+                        yield from self._unfilled(gap)
 
     def lacking_by_cause(self) -> dict[str, dict[str, int]]:
         """Count what each destination still lacks, by its name. A cause whose losses are all made good has 0."""

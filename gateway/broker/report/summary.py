@@ -269,7 +269,7 @@ class _Summary:
         }
 
     def _read_period(self) -> _Period:
-        recorded, ongoing = list(self.records.gaps()), list(self.records.ongoing())
+        recorded, ongoing = list(self.records.gaps(by_own_time=True)), list(self.records.ongoing())
         pauses = [gap for gap in (*recorded, *ongoing) if gap.cause == PAUSED]
         planned, recorded = map(self._in_period, divide(recorded, pauses))
         planned_now, ongoing = map(self._in_period, divide(ongoing, pauses))
@@ -308,7 +308,7 @@ class _Summary:
         return counted
 
     def _in_period(self, gaps: list[Gap]) -> list[Gap]:
-        return [gap for gap in gaps if self.records.touches(gap.first, gap.last)]
+        return list(filter(self.records.concerns, gaps))
 
     def _waits_upstream(self, destination: Destination) -> bool:
         """Tell whether a service or an engine has a backlog that it may pass on to a destination."""
@@ -391,6 +391,11 @@ class _Summary:
         for rejection in self.records.state.rejections if gap.cause == REJECTED else ():
             if gap.source in rejection.sources and rejection.first <= gap.last and rejection.last >= gap.first:
                 row["client_id"], row["detail"] = rejection.client_id, rejection.why
+        if measured := self.records.lags.measured(gap):
+            row["measured"] = [
+                {"source": shown_source(source), "from": max(since - PADDING_MS, 0), "to": until + PADDING_MS}
+                for source, since, until in measured
+            ]
         if gap.cause == MISDATED:
             errors = [one for one in self.records.state.clock_errors if one.first <= gap.last and one.last >= gap.first]
             if errors:

@@ -144,6 +144,7 @@ class Acknowledgement(TypedDict):
     note: str
 
 
+MeasuredRow = TypedDict("MeasuredRow", {"source": str, "from": int, "to": int})
 GapRow = TypedDict(
     "GapRow",
     {
@@ -164,6 +165,7 @@ GapRow = TypedDict(
         "event": NotRequired[str],  # the same for all gaps and interruptions that one event has caused
         "client_id": NotRequired[str],  # the sender of a refused message,
         "detail": NotRequired[str],  # and why it was refused
+        "measured": NotRequired[list[MeasuredRow]],  # the times of lost values that are dated long before their arrival
         "clock_error_ms": NotRequired[int],  # of misdated values; negative if they are too early
         "restored_after_ms": NotRequired[int],  # a restore has brought back misdated values that are so much older
     },

@@ -303,6 +303,8 @@ def _destination(
     spans = [
         ("missing" if any(part["messages"] for part in gap.rows) else "unknown", gap.first, gap.last) for gap in gaps
     ]
+    measured = (period for gap in gaps for part in gap.rows for period in part.get("measured", ()))
+    spans += (("unknown", period["from"], period["to"]) for period in measured)
     waits = False
     for hour in row["hours"]:
         first, last = max(hour["from"], row["from"]), min(hour["from"] + _HOUR_MS - 1, row["to"])

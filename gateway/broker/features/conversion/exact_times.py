@@ -10,6 +10,7 @@ import json
 from bisect import bisect_right
 from typing import Final, final
 
+from gateway.broker.features.conversion.lags import Lags
 from gateway.broker.features.conversion.options_in_force import OptionsInForce
 from gateway.broker.features.conversion.possible_doubles import PossibleDoubles
 from gateway.values.ties.memory import TieMemory
@@ -31,6 +32,7 @@ class ExactTimes:
         self.mark_at_start: str = ""  # of the file that has the memory of the last run; "" if none has
         self.is_mark_stored: bool = False
         self.possible_doubles = PossibleDoubles()
+        self.lags = Lags()
         self.last_guessed_topic: str = ""  # where a tie was last guessed in this run
         self.last_run_end: int = 0  # UTC ms
         self.latest_arrival: int = 0  # among the points of this run; a line gateway's clock may be ahead

@@ -70,6 +70,14 @@ def _without_ids(report: Report, writer: str, records: Records, decoded_prefix: 
     for gap in report["gaps"]:
         lasts = gap["messages"] is None and gap["to"] - PADDING_MS == report["to"]
         yield from (fact._replace(messages=gap["messages"]) for fact in for_each_machine(gap, GAP, not lasts))
+        for measured in gap.get("measured", ()):
+            of_values = gap.copy()
+            of_values["source"], of_values["from"], of_values["to"] = (
+                measured["source"],
+                measured["from"],
+                measured["to"],
+            )
+            yield from for_each_machine(of_values, GAP, not lasts)
     for filled in report.get("filled", ()):
         facts = for_each_machine(filled, GAP, has_ended=True)
         yield from (fact._replace(messages=filled["messages"], is_filled=True) for fact in facts)

@@ -35,7 +35,7 @@ def reader_of(*losses, name="historian"):
         read_to={7: 10},
         take_tallies=dict,
     )
-    ledger.port.take_possible_doubles = dict
+    ledger.port.take_possible_doubles, ledger.port.take_lags = dict, list
     ledger.port.state.take_losses.return_value = [SimpleNamespace(**usual | loss) for loss in losses]
     ledger.destinations.of.return_value, ledger.closures.ignored = Destination(1, name, 5), {"laptop"}
     reader = OutcomeReader(ledger, 800, lambda _: None, told)

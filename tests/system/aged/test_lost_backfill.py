@@ -1,0 +1,57 @@
+"""A lost message makes the period of its values incomplete, also if it has arrived at another time."""
+
+import json
+import time
+
+import pytest
+
+from tests.support.aged.virtual_gateway import VirtualGateway
+from tests.support.aged.virtual_outputs import virtual_outputs
+from tests.support.peers.memory_output import Database
+
+LAG_MS = 3 * 3_600_000
+
+
+@pytest.mark.parametrize("loss", ["refused", "dropped"])
+def test_period_of_a_lost_value_is_incomplete_until_it_is_resent(tmp_path, loss):
+    def send(topic, name, lag_ms):
+        payload = {name: 1, "timestamp": gateway.machine.utc_ms - lag_ms}
+        with gateway.wire("device") as device:
+            device.publish_done(topic, json.dumps(payload).encode())
+        time.sleep(10)
+
+    def verdict_at(moment, source):
+        period = f"--since {moment - 60_000} --until {moment + 60_000}"
+        return gateway.json(f"report {period} --destination db --source {source}")["verdict"]
+
+    def topics_with_gap_at(moment):
+        gaps = [gap for batch in database.facts for gap in batch.gaps if gap.kind == "gap"]
+        return {gap.topic for gap in gaps if gap.since <= moment <= (gap.until or moment)}
+
+    database = Database()
+    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"')
+    with virtual_outputs(lambda *_: [database]), VirtualGateway(tmp_path) as gateway:
+        gateway.run("output add influxdb db http://db.invalid --database plant -t 'hall/#'")
+        send("hall/logger", "first", 0)
+        gateway.machine.skip(8 * 3600)
+        time.sleep(10)
+        measured = gateway.machine.utc_ms - LAG_MS
+        if loss == "dropped":
+            gateway.run("output pause db")
+        send("hall/logger", "bad", LAG_MS)
+        send("hall/press", "good", 0)
+        if loss == "dropped":
+            gateway.run("queue drop db --yes")
+            gateway.run("output resume db")
+        time.sleep(80)
+        gateway.machine.skip(4 * 3600)
+        time.sleep(80)
+        assert verdict_at(measured, "hall/logger") == "incomplete"
+        assert verdict_at(measured, "hall/press") != "incomplete"
+        assert verdict_at(measured - LAG_MS, "hall/logger") != "incomplete"
+        assert topics_with_gap_at(measured) == {"hall/logger"}
+
+        database.refuses = ("none",)
+        gateway.run("resend db --since 6h", code=None)
+        time.sleep(80)
+        assert verdict_at(measured, "hall/logger") != "incomplete"
