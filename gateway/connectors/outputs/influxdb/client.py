@@ -33,7 +33,7 @@ from gateway.connectors.outputs.database import (
     UnavailableError,
     printable_reason,
 )
-from gateway.connectors.outputs.influxdb import facts
+from gateway.connectors.outputs.influxdb import facts, victoria_metrics
 from gateway.connectors.outputs.influxdb.http_requests import Answer, Http
 from gateway.connectors.outputs.new_sources import NewSources
 from gateway.connectors.outputs.points import column_of, time_of
@@ -76,6 +76,7 @@ class InfluxDb:
         self._is_dated = self._is_v3
         self._writers: dict[str, str] = {}  # as last stored, by the tags of their gateway
         self._is_cloud = False
+        self._is_victoria_metrics = False  # the check before the first values tells
         self._returns_facts = False  # at the last look
 
     def check(self) -> None:
@@ -104,6 +105,8 @@ class InfluxDb:
         self._http.close()
 
     def write(self, points: Sequence[bytes], receipt: Receipt | None = None, is_resent: bool = False) -> None:
+        if self._is_victoria_metrics:
+            victoria_metrics.refuse_long_texts(points)
         lines = self._lines_of(points)
         self._new_sources.note(self._series_in(points))
         if receipt is None:
@@ -156,9 +159,10 @@ class InfluxDb:
         return answer
 
     def _post(self, lines: bytes, count: int) -> None:
-        answer = self._send(lines)
+        answer = self._send(victoria_metrics.with_labels(lines) if self._is_victoria_metrics else lines)
         self._note_server(answer)
         if answer.status == HTTPStatus.NO_CONTENT:  # any web server may answer 200
+            self._is_victoria_metrics = victoria_metrics.is_sender_of(answer.headers)
             return
         text, reason = answer.message(), self._http.reason_of(answer)
         if answer.status == HTTPStatus.NOT_FOUND and _NO_DATABASE.search(text):
@@ -233,7 +237,7 @@ class InfluxDb:
     def _query_if_possible(self, text: str) -> list[dict[str, Any]]:
         """The facts are written for a login that may not read, too. In the cloud, each query has a price."""
         with contextlib.suppress(_UnreadableError):
-            return [] if self._is_cloud else self._query(text)
+            return [] if self._is_cloud or self._is_victoria_metrics else self._query(text)
         return []
 
     def stored_sources(self, gateway: str) -> Collection[str]:
@@ -308,6 +312,9 @@ class InfluxDb:
         self._ask_for_version()
         if self._is_cloud:  # a receipt could be late, and each query has a price
             reason = "InfluxDB Cloud may queue a write, and reject its points later"
+            return Found(no_mark_reason=reason, unsafe_reason=reason, can_read_rows=False)
+        if self._is_victoria_metrics:
+            reason = victoria_metrics.UNSAFE
             return Found(no_mark_reason=reason, unsafe_reason=reason, can_read_rows=False)
         own = recent = f"FROM {PROGRESS} WHERE writer = '{self._key_of(writer)}'"
         if self._is_dated:

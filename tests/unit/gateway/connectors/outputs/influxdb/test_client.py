@@ -227,6 +227,23 @@ def scripted(monkeypatch):
     return make
 
 
+def test_victoria_metrics_gets_texts_as_labels_and_no_query(scripted, monkeypatch):
+    database, sent = scripted(measurement="m")
+    answer = Answer(204, b"", {"X-Influxdb-Version": "1.8.0", "X-Server-Hostname": "vm"})
+    monkeypatch.setattr(Http, "post", lambda _, _path, body: sent.append(body.decode()) or answer)
+    database.check()
+    database.write([POINT, b',topic=a\\ "b,metric=s value_string="R \\"1\\",\n=",quality=192i,unit="" 2\n'])
+    assert sent[-1].splitlines() == [
+        "m,topic=t,metric=a value=1,quality=192i 1",
+        'm,topic=a\\ "b,metric=s quality=192i,unit=1 2',
+        'm,topic=a\\ "b,metric=s,text=R\\ "1"\\,%0A\\= value_string=1 2',
+    ]
+    with pytest.raises(RefusedValuesError) as refusal:
+        database.write([POINT, b',topic=t,metric=s value_string="%b",quality=192i 2\n' % (b"x" * 4097)])
+    assert list(refusal.value.named) == [1]
+    assert database.inspect("w", BEGINNING, ()).unsafe_reason and not database.stored_sources("")
+
+
 @pytest.mark.parametrize(("version", "refusals", "base"), [("1.8", [], 0), ("1.8", [EXPIRED], 10 * PERIOD_NS)])
 def test_progress_is_dated_only_where_a_retention_would_take_it(scripted, version, refusals, base):
     database, sent = scripted(
