@@ -9,6 +9,7 @@ from gateway.broker.services.outputs.reach import FORMERS_MAX
 from tests.support.aged import life
 from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.aged.virtual_outputs import virtual_outputs
+from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.memory_output import Database
 
 
@@ -102,6 +103,26 @@ def test_emptied_table_gets_the_value_that_it_began_with_and_no_other_earlier_on
     site.send("e", retain=True)
     truncate(database)
     assert site.settled(database) == result
+
+
+@pytest.mark.parametrize("days", [0, 3])
+def test_new_database_gets_no_retained_value_that_a_later_message_has_outdated(site, days):
+    with site.gateway.wire("oven") as oven:
+        oven.publish_done("works/oven", b'{"steady": 1}', retain=True)
+    site.send("a", "b", retain=True)
+    site.send("c", "e")
+    site.gateway.machine.skip(days * 86_400)
+    time.sleep(6)
+    assert site.settled(site.add())[0] == "steady"
+
+
+def test_retained_value_that_a_bridge_has_replayed_is_not_outdated(site):
+    will = mqtt.Will("$SYS/broker/connection/bridge/state", b"0")
+    for _ in range(2):
+        with site.gateway.wire("bridge", will=will) as bridge:
+            bridge.publish_done("works/oven", b'{"steady": 1}', retain=True)
+        time.sleep(60)
+    assert site.settled(site.add())[0] == "steady"
 
 
 @pytest.mark.parametrize("new_name", ["db", "other"])

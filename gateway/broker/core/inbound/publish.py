@@ -61,10 +61,11 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
     )
     if is_admitted and not _takes_apart(core, connection, session, route, packet, now):
         count_received(core, packet)
-        arrived(core, route, now, at_qos0=packet.qos == 0)
         count_for_publisher(core, connection, session, route, packet, now)
         message = message_of(core, connection, route, packet, now)
         is_repeat = repeats.take_if_repeat(core, connection, session, route, packet, message, now)
+        if not (is_repeat and packet.retain):  # that would seem to outdate the retained message
+            arrived(core, route, now, at_qos0=packet.qos == 0)
         if route.reading_options is not None and route.source is None and not is_repeat:
             may_be_repeat = repeats.may_be_repeat(core, connection, packet, now)
             message.was_cut_off = packet.dup and not may_be_repeat

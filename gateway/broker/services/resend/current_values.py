@@ -8,14 +8,31 @@ from typing import Final, final
 
 from gateway.broker.core.model.message import UNDATED, Message
 from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.report.traffic import TrafficRow
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend.intake import NewTopics
 from gateway.broker.services.resend.node_values import NodeValues
 from gateway.broker.services.resend.waiting import StoppedError, Waits
-from gateway.common.base.stamp import is_sparkplug
+from gateway.common.base.stamp import RECEIVED_KEY, is_sparkplug
 from gateway.common.settings.groups.output import OutputRow
+from gateway.common.util.threads import in_thread
 
 ROOM_MS: Final = 600_000  # how long the destination's queue may have no room
+COUNTED_WITHIN_MS: Final = 10_000  # after its arrival, since a message may first wait for the store
+
+
+def _last_messages(rows: list[TrafficRow]) -> dict[str, int]:
+    """Return when each topic has had its last message, in UTC ms."""
+    latest: dict[str, int] = {}
+    for row in sorted(rows, key=lambda row: row.last):
+        names, _counts, lasts = row.totals()
+        latest.update(zip(names, lasts, strict=True))
+    return latest
+
+
+def _is_outdated(retained: Message, arrived: int, last_message: int) -> bool:
+    """Tell whether its device has gone on without the retain flag. Another gateway's time of arrival says nothing."""
+    return last_message > arrived + COUNTED_WITHIN_MS and RECEIVED_KEY not in retained.props
 
 
 @final
@@ -51,14 +68,16 @@ class CurrentValues:
             return
         retention_ms = 1000 * self._output.retention
         kept_since = self._context.utc() - retention_ms if retention_ms else 0
-        retired = self._context.retired_topics()
+        retired, recorder = self._context.retired_topics(), self._context.recorder
+        traffic = [] if recorder is None else recorder.traffic.rows(recorder.offset_ms())
+        last_messages = await in_thread(lambda: _last_messages(traffic))
         for scan in self._retained:
             while (original := self._port.next_retained(scan)) is not None:
                 topic = original.topic.decode()
                 arrived, clock = self._port.clock.time_of(original, 0)
                 is_wanted = self._topics.first_filter_for(topic) == scan.filter and not is_sparkplug(original.topic)
                 is_current = clock != UNDATED and arrived >= kept_since and not retired.has_left(topic, arrived)
-                if is_wanted and is_current:
+                if is_wanted and is_current and not _is_outdated(original, arrived, last_messages.get(topic, 0)):
                     # The flag gives the copy the row keys of its original, also if that has no log offset.
                     copy = Message(original.topic, original.payload, 1, True, original.props, original.expires_at)
                     await self._enqueue(original, copy)
