@@ -8,7 +8,16 @@ import struct
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple, final
 
-from gateway.broker.report.records import BY_DAY, BY_MONTH, DETAILS, WITHOUT_DESTINATIONS, RecordedStep, Records
+from gateway.broker.report.records import (
+    BY_DAY,
+    BY_MONTH,
+    DETAILS,
+    WITHOUT_DESTINATIONS,
+    Interval,
+    Key,
+    RecordedStep,
+    Records,
+)
 
 PREFIX: Final = "report "  # of all keys in the store's state table
 ROW_PREFIX: Final = PREFIX + "records "
@@ -175,6 +184,19 @@ class Archive:
         for at, row in enumerate(self.rows):
             if row.first <= step.last and row.last >= step.first and (row.intervals or abs(step.ms) > _SMALL_STEP_MS):
                 self._replace(at, row_of(row.number, row.records().stepped(step), row.written, row.detail))
+
+    def intervals_of(self, is_wanted: Callable[[Key], bool]) -> list[Interval]:
+        """Call after ``fold``. It decodes all rows."""
+        by_key = (row.records().intervals for row in self.rows if row.intervals)
+        return [one for found in by_key for key, own in found.items() if is_wanted(key) for one in own]
+
+    def remove(self, is_removed: Callable[[Key], bool]) -> None:
+        """Call after ``fold``. It decodes all rows."""
+        for at, row in enumerate(self.rows):
+            records = row.records()
+            records.intervals = {key: own for key, own in records.intervals.items() if not is_removed(key)}
+            if records.interval_count() < row.intervals:
+                self._replace(at, row_of(row.number, records, row.written, row.detail))
 
     def _new(self, records: Records, now: int) -> ArchiveRow:
         self.next_number += 1

@@ -4,7 +4,7 @@ While the gateway resends them, the gap is a closure that waits. Only what the h
 earlier repair can never close a later loss of the same period.
 """
 
-from collections.abc import Container, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import Final, final
 
 from gateway.broker.core.model.outcomes import JOIN_MS, UNCERTAIN
@@ -13,6 +13,7 @@ from gateway.broker.report import misdated
 from gateway.broker.report.closures import UNFINISHED, ClosedGap, Closure
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.queues import QueueReader
+from gateway.broker.report.records import Key
 from gateway.broker.report.state import Destination, has_undeclared
 from gateway.common.status.report import REMOVED, TABLE_LOST
 
@@ -22,10 +23,10 @@ RECENT_MS: Final = 86_400_000  # well within the days that the health counts
 
 @final
 class LostRows:
-    """Times are in UTC ms."""
+    """Times are in UTC ms. ``save`` moves the pending records to the archive."""
 
-    def __init__(self, ledger: Ledger, queues: QueueReader) -> None:
-        self._ledger, self._queues = ledger, queues
+    def __init__(self, ledger: Ledger, queues: QueueReader, save: Callable[[], object]) -> None:
+        self._ledger, self._queues, self._save = ledger, queues, save
 
     def _named(self, client_id: str) -> list[Destination]:
         return [known for known in self._ledger.destinations.by_sid.values() if known.name == client_id]
@@ -79,6 +80,33 @@ class LostRows:
                 is_single_value = bool(gaps) and last < gaps[0].first  # with which the database began
                 ledger.pending.add(key, first, last if now - last < RECENT_MS or is_single_value else now)
             ledger.store_soon()
+
+    def recorded(self, client_id: str) -> list[tuple[int, int]]:
+        """Return the periods that an output's database has lost for good."""
+        self._save()
+        return [(one.first, one.last) for one in self._ledger.archive.intervals_of(self._is_loss_of(client_id))]
+
+    def replace(self, client_id: str, periods: Iterable[tuple[int, int]]) -> None:
+        """An output has returned to a database that has lost these periods, whatever the last one lacked."""
+        ledger = self._ledger
+        self._save()
+        ledger.archive.remove(self._is_loss_of(client_id))
+        for destination in self._named(client_id):
+            ledger.closures.take_unfinished(destination.id)
+            for first, last in periods:
+                ledger.pending.add(
+                    (destination.id, sources.common(destination.topics), TABLE_LOST, UNCERTAIN), first, last
+                )
+        self._save()
+
+    def _is_loss_of(self, client_id: str) -> Callable[[Key], bool]:
+        ids = {destination.id for destination in self._named(client_id)}
+
+        def is_loss(key: Key) -> bool:
+            id, _source, cause, _kind = key
+            return id in ids and cause == TABLE_LOST
+
+        return is_loss
 
     def fill_removals(self, client_id: str, first: int, last: int, copies: int) -> None:
         """Fill the times within a repaired period for which the output was removed.

@@ -133,7 +133,7 @@ class Recorder:
         self._destinations = ledger.destinations
         self._destinations.on_first_session = functools.partial(awaited.note_first_session, ledger)
         self._queues: QueueReader = QueueReader(ledger, replay_of)
-        self.lost_rows = LostRows(ledger, self._queues)
+        self.lost_rows = LostRows(ledger, self._queues, self.save)
         self._reader = OutcomeReader(
             ledger, min(ledger.utc(), previous.alive or NEVER), replay_of, lambda *loss: self.on_node_loss(*loss)
         )

@@ -44,6 +44,7 @@ class FormerWriter(TypedDict):
     expected: dict[str, Any]  # as its last process has left it
     database: str  # ``OutputRow.database_id``
     series: str  # ``OutputRow.series_id``
+    lost: NotRequired[list[tuple[int, int]]]  # the periods that the database had lost for good, if it was moved
 
 
 class OutputStatus(Writing):

@@ -190,6 +190,24 @@ def test_empty_database_that_an_output_moves_to_gets_the_past_or_has_a_gap(site,
     assert site.settled(site.databases["http://second.invalid"]) == result
 
 
+@pytest.mark.parametrize("has_own_gap", [False, True])
+@pytest.mark.parametrize("is_repair_over", [False, True])
+def test_output_that_moves_back_has_only_the_gaps_of_that_database(site, is_repair_over, has_own_gap):
+    database = site.add()
+    site.send("a")
+    site.run("history erase --yes")
+    if has_own_gap:
+        truncate(database)
+    site.send("b")
+    before = site.settled(database), site.gateway.json("report")["gaps"]
+    if not is_repair_over:
+        site.databases["http://second.invalid"].refuses = ("b",)
+    site.run("output set db --url http://second.invalid")
+    assert "table_lost" in [gap["cause"] for gap in site.gateway.json("report")["gaps"]]
+    site.run("output set db --url http://first.invalid")
+    assert (site.settled(database), site.gateway.json("report")["gaps"]) == before
+
+
 def test_younger_database_of_a_former_output_gets_the_past_of_one_that_moves_there(site):
     site.add()
     site.send("a")

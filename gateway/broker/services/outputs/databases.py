@@ -2,7 +2,7 @@
 
 import secrets
 from collections.abc import Container, Iterable
-from typing import Any, final
+from typing import Any, NamedTuple, final
 
 from gateway.broker.services.base import Context
 from gateway.broker.services.outputs.reach import (
@@ -10,7 +10,9 @@ from gateway.broker.services.outputs.reach import (
     REACH_PREFIX,
     ROW_PREFIX,
     Former,
+    Period,
     Reach,
+    joined,
     unpack_formers,
     unpack_reach,
 )
@@ -19,6 +21,13 @@ from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status.outputs import FormerWriter
+
+
+class Move(NamedTuple):
+    """What is known of the database that an output has moved to."""
+
+    reach: Reach  # it has the past of the old database if this one lacks that
+    lost: list[Period] | None  # what it had lost for good when an output moved away from it; None = not known
 
 
 @final
@@ -49,19 +58,20 @@ class Databases:
         reach = self._reaches[row.name]
         reach.database, reach.series = row.database_id, row.series_id
 
-    def move(self, row: OutputRow, record: OutputRecord, stored: LogPosition, former_ids: Iterable[str]) -> Reach:
-        """An output has left its database for another one, to which these former outputs have written.
-
-        Return its new reach. That has the past of the old database if the new one lacks it.
-        """
+    def move(self, row: OutputRow, record: OutputRecord, stored: LogPosition, former_ids: Iterable[str]) -> Move:
+        """An output has left its database for another one, to which these former outputs have written."""
         formers = [self._formers[id] for id in former_ids if id in self._formers]
-        left = self._leave(row.name, record, stored).reach
+        left = self._leave(row.name, record, stored)
+        if (recorder := self._context.recorder) is not None:
+            left.writer["lost"] = joined(recorder.lost_rows.recorded(row.client_id))
         reach = self._reaches[row.name] = _new_reach(row, stored.utc)
-        is_same_database = left.database == row.database_id  # under other tags, in which a resend would double the rows
-        has_past = is_same_database or any(0 < former.reach.oldest <= left.oldest for former in formers)
-        if not has_past:
-            reach.take_in(left)
-        return reach
+        if left.reach.database == row.database_id:  # under other tags, in which a resend would double the rows
+            return Move(reach, None)
+        for former in formers:
+            if 0 < former.reach.oldest <= left.reach.oldest:
+                return Move(reach, former.writer.get("lost"))
+        reach.take_in(left.reach)
+        return Move(reach, None)
 
     def remove(self, name: str, record: OutputRecord, stored: LogPosition) -> None:
         former = self._leave(name, record, stored)

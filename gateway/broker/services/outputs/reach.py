@@ -42,7 +42,7 @@ class Reach:
         return is_older
 
     def add_current_values(self, periods: Iterable[Period]) -> None:
-        self.current_values = _joined([*self.current_values, *periods])
+        self.current_values = joined([*self.current_values, *periods])
 
     def add_former_filters(self, filters: Iterable[tuple[str, int]]) -> None:
         ends = sorted([*self.former_filters.items(), *filters], key=lambda entry: entry[1])
@@ -106,7 +106,7 @@ def _packed(document: object) -> bytes:
     return json.dumps(document, separators=(",", ":")).encode()
 
 
-def _joined(periods: list[Period]) -> list[Period]:
+def joined(periods: list[Period]) -> list[Period]:
     periods = sorted(set(periods))
     pauses = sorted(later[0] - earlier[1] for earlier, later in pairwise(periods))
     longest_joined = max(pauses[-PERIODS_MAX], 0) if len(pauses) >= PERIODS_MAX else 0

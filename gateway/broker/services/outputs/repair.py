@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, cast, final
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context
-from gateway.broker.services.outputs.reach import Former, Reach
+from gateway.broker.services.outputs.reach import Former, Period, Reach
 from gateway.broker.services.outputs.record import Loss, OutputRecord
 from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
@@ -108,19 +108,24 @@ class Repair:
         reach.add_current_values((arrived, arrived) for arrived in arrivals if 0 < arrived < reach.since)
         self._save()
 
-    def move_to(self, reach: Reach) -> None:
+    def move_to(self, reach: Reach, lost: list[Period] | None) -> None:
         """The output has found itself in another database, which lacks all that ``reach`` has.
 
-        It also gets whatever is already on its way.
+        It also gets whatever is already on its way. ``lost`` has its own gaps, if the output has been there before.
         """
-        self.reach = reach
+        self.reach, recorder = reach, self._context.recorder
+        if lost is not None and recorder is not None:
+            if self.record.loss is not None:  # of the database that it has left
+                self._resends().cancel(self.record.loss.resend_id)
+                self.record.loss = self._job = None
+            recorder.lost_rows.replace(self._queue, lost)
         if reach.oldest:
             self._record_loss(0, reach.oldest, is_certain=True)
             self._context.send_current_values(self._queue)
         reach.add_current_values((arrived, arrived) for arrived in self._current_values if 0 < arrived < reach.since)
         if self.record.loss is not None:
             reach.reach_back(self.record.loss.first)
-        if (recorder := self._context.recorder) is not None:
+        if recorder is not None:
             reach.reach_back(recorder.lost_rows.oldest_queued(self._queue, besides=self._current_values))
 
     def advance(self, may_resend: bool, is_connected: bool) -> None:

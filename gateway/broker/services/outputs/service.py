@@ -186,9 +186,9 @@ class Outputs(Supervisor[OutputRow, _Output]):
         """A loss is on disk before the answer, since the process then overwrites the mark that shows it."""
         record = repair.record
         if "left_at" in request:
-            reach = self._databases.move(row, record, LogPosition(*request["left_at"]), request["former_ids"])
+            move = self._databases.move(row, record, LogPosition(*request["left_at"]), request["former_ids"])
             record.expected, record.place = {}, row.place
-            repair.move_to(reach)
+            repair.move_to(*move)
         record.expected |= request["expected"]
         record.assurance = request.get("assurance", record.assurance)
         if request.get("is_compared"):
