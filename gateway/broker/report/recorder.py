@@ -133,7 +133,7 @@ class Recorder:
         self._destinations = ledger.destinations
         self._destinations.on_first_session = functools.partial(awaited.note_first_session, ledger)
         self._queues: QueueReader = QueueReader(ledger, replay_of)
-        self.lost_rows = LostRows(ledger, self._queues)
+        self.lost_rows = LostRows(ledger, self._queues, self.save)
         self._reader = OutcomeReader(
             ledger, min(ledger.utc(), previous.alive or NEVER), replay_of, lambda *loss: self.on_node_loss(*loss)
         )
@@ -322,6 +322,14 @@ class Recorder:
         """End the interruption of a publisher that has returned under another client id."""
         topics, since = self._port.state.cut_off.pop(client_id)
         self._port.state.returned.append((topics, since, at))
+
+    def topics_replaced(self, client_id: str, replaced: list[str], at: int) -> None:
+        """End the interruption of some topics of a publisher, since another device now sends in their place."""
+        cut_off = self._port.state.cut_off
+        topics, since = cut_off.pop(client_id)
+        self._port.state.returned.append((replaced, since, at))
+        if others := sorted(set(topics) - set(replaced)):
+            cut_off[client_id] = (others, since)
 
     def clients_retired(self, is_retired: Callable[[str], bool]) -> None:
         """Drop the open interruptions of the client ids that will not return."""

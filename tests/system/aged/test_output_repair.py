@@ -9,6 +9,7 @@ from gateway.broker.services.outputs.reach import FORMERS_MAX
 from tests.support.aged import life
 from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.aged.virtual_outputs import virtual_outputs
+from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.memory_output import Database
 
 
@@ -104,6 +105,26 @@ def test_emptied_table_gets_the_value_that_it_began_with_and_no_other_earlier_on
     assert site.settled(database) == result
 
 
+@pytest.mark.parametrize("days", [0, 3])
+def test_new_database_gets_no_retained_value_that_a_later_message_has_outdated(site, days):
+    with site.gateway.wire("oven") as oven:
+        oven.publish_done("works/oven", b'{"steady": 1}', retain=True)
+    site.send("a", "b", retain=True)
+    site.send("c", "e")
+    site.gateway.machine.skip(days * 86_400)
+    time.sleep(6)
+    assert site.settled(site.add())[0] == "steady"
+
+
+def test_retained_value_that_a_bridge_has_replayed_is_not_outdated(site):
+    will = mqtt.Will("$SYS/broker/connection/bridge/state", b"0")
+    for _ in range(2):
+        with site.gateway.wire("bridge", will=will) as bridge:
+            bridge.publish_done("works/oven", b'{"steady": 1}', retain=True)
+        time.sleep(60)
+    assert site.settled(site.add())[0] == "steady"
+
+
 @pytest.mark.parametrize("new_name", ["db", "other"])
 @pytest.mark.parametrize("is_restored_first", [False, True])
 def test_database_that_is_added_again_is_repaired_from_its_former_mark(site, new_name, is_restored_first):
@@ -139,10 +160,72 @@ def test_database_that_an_output_returns_to_gets_what_has_arrived_meanwhile(site
     site.send("a")
     site.run("output set db --url http://second.invalid")
     site.send("b")
+    written = []
+    database.on_write = lambda points, _: written.extend(points)
     site.run("output set db --url http://first.invalid")
     site.send("c")
     assert site.settled(database) == ("abc", [])
-    assert site.databases["http://second.invalid"].names == {"b"}
+    assert not any(b"metric=a" in point for point in written)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "result"),
+    [
+        ("", ("bce", [])),
+        ("history erase --yes", ("e", ["table_lost"])),
+        ("output set db --no-auto-resend", ("e", ["table_lost"])),
+    ],
+)
+def test_empty_database_that_an_output_moves_to_gets_the_past_or_has_a_gap(site, obstacle, result):
+    site.send("a")
+    since = site.gateway.moment()
+    site.send("b")
+    site.add()
+    site.run(f"resend db --since {since}")
+    site.send("c")
+    if obstacle:
+        site.run(obstacle)
+    site.run("output set db --url http://second.invalid")
+    site.send("e")
+    assert site.settled(site.databases["http://second.invalid"]) == result
+
+
+@pytest.mark.parametrize("has_own_gap", [False, True])
+@pytest.mark.parametrize("is_repair_over", [False, True])
+def test_output_that_moves_back_has_only_the_gaps_of_that_database(site, is_repair_over, has_own_gap):
+    database = site.add()
+    site.send("a")
+    site.run("history erase --yes")
+    if has_own_gap:
+        truncate(database)
+    site.send("b")
+    before = site.settled(database), site.gateway.json("report")["gaps"]
+    if not is_repair_over:
+        site.databases["http://second.invalid"].refuses = ("b",)
+    site.run("output set db --url http://second.invalid")
+    assert "table_lost" in [gap["cause"] for gap in site.gateway.json("report")["gaps"]]
+    site.run("output set db --url http://first.invalid")
+    assert (site.settled(database), site.gateway.json("report")["gaps"]) == before
+
+
+def test_younger_database_of_a_former_output_gets_the_past_of_one_that_moves_there(site):
+    site.add()
+    site.send("a")
+    younger = site.add("other", "second")
+    site.send("b")
+    site.run("output remove other")
+    site.run("output set db --url http://second.invalid")
+    assert site.settled(younger) == ("ab", [])
+
+
+def test_another_tag_doubles_no_row_although_the_mark_cannot_be_kept(site):
+    site.databases["http://first.invalid"].no_mark_reason = "the token may only write"
+    database = site.add()
+    site.send("a")
+    written = []
+    database.on_write = lambda points, _: written.extend(points)
+    site.run("output set db --tag hall=2")
+    assert (site.settled(database), written) == (("a", []), [])
 
 
 @pytest.mark.parametrize("options", ["", "--no-auto-resend"])
