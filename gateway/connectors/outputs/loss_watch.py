@@ -269,7 +269,11 @@ class LossWatch:
             former_ids = [writer["id"] for writer in formers if await self._has_written_here(database, writer, now)]
             self._expected = Expected(start=now)
             await self._tell_broker(
-                left_at=(now.offset, now.utc), former_ids=former_ids, expected=vars(self._expected), must_save=True
+                left_at=(now.offset, now.utc),
+                former_ids=former_ids,
+                may_be_copy=not found.can_read_rows,
+                expected=vars(self._expected),
+                must_save=True,
             )
         last_run["is_moved"], self._must_save = False, True
 

@@ -100,6 +100,7 @@ class Database:
         self.outage, self.refuses, self.writes, self.no_mark_reason = "", ("bad", "old"), [], ""
         self.on_write = lambda points, is_resent: None
         self.facts, self.refuses_facts = [], False
+        self.can_read_rows = True  # also while it has a ``no_mark_reason``
 
     @property
     def names(self):
@@ -138,7 +139,7 @@ class Database:
     def inspect(self, writer, last, receipts):
         self.check()
         if self.no_mark_reason:
-            return Found(table=self.table, no_mark_reason=self.no_mark_reason)
+            return Found(table=self.table, no_mark_reason=self.no_mark_reason, can_read_rows=self.can_read_rows)
         return Found(self.marks.get(writer), list(self.receipts.values()), not self.table, self.table)
 
     def write_mark(self, writer, mark):

@@ -87,6 +87,23 @@ def test_dead_hub_interrupts_all_of_its_topics_and_no_other(gateway, monkeypatch
     assert interrupted(gateway) == set(SENSORS)
 
 
+def test_device_without_a_client_id_is_interrupted_until_it_returns(gateway):
+    for _ in range(5):
+        press = sending(gateway, "", ["hall/press"])
+        assert interrupted(gateway) == set()
+        press.close()
+        assert interrupted(gateway) == {"hall/press"}
+
+
+def test_device_without_a_client_id_that_never_says_goodbye_leaves_one_open_interruption(gateway):
+    for _ in range(20):
+        sending(gateway, "", ["hall/press"]).close()
+        time.sleep(2)
+    assert interrupted(gateway) == {"hall/press"}
+    sending(gateway, "", ["hall/press"])
+    assert interrupted(gateway) == set()
+
+
 def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):
     hub = sending(gateway, "hub", SENSORS)
     gateway.run(f"source add meter --topic {SENSORS[0]} --silence never")

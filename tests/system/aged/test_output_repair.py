@@ -190,6 +190,16 @@ def test_empty_database_that_an_output_moves_to_gets_the_past_or_has_a_gap(site,
     assert site.settled(site.databases["http://second.invalid"]) == result
 
 
+def test_unreadable_database_that_an_output_moves_to_has_a_gap_and_gets_no_point_again(site):
+    site.add()
+    site.send("a")
+    second = site.databases["http://second.invalid"]
+    second.no_mark_reason, second.can_read_rows = "it has no queries", False
+    site.run("output set db --url http://second.invalid")
+    site.send("b")
+    assert site.settled(second) == ("b", ["table_lost"])
+
+
 @pytest.mark.parametrize("has_own_gap", [False, True])
 @pytest.mark.parametrize("is_repair_over", [False, True])
 def test_output_that_moves_back_has_only_the_gaps_of_that_database(site, is_repair_over, has_own_gap):

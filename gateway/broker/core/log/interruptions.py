@@ -33,9 +33,8 @@ def disconnected(core: Core, connection: Connection, session: Session, clean: bo
 
 
 def _can_be_cut_off(connection: Connection) -> bool:
-    """A line queues meanwhile, and others may send its topics. The return of a client without an id is not noticed."""
-    connect = connection.connect
-    return not connection.stamping.is_admitted_line and connect is not None and connect.client_id != ""
+    """A line queues meanwhile, and others may send its topics."""
+    return not connection.stamping.is_admitted_line
 
 
 def reconnected(core: Core, connection: Connection, client_id: str, now: i64) -> None:

@@ -108,10 +108,11 @@ class Repair:
         reach.add_current_values((arrived, arrived) for arrived in arrivals if 0 < arrived < reach.since)
         self._save()
 
-    def move_to(self, reach: Reach, lost: list[Period] | None) -> None:
+    def move_to(self, reach: Reach, lost: list[Period] | None, may_be_copy: bool) -> None:
         """The output has found itself in another database, which lacks all that ``reach`` has.
 
         It also gets whatever is already on its way. ``lost`` has its own gaps, if the output has been there before.
+        A database that ``may_be_copy`` gets only a gap, since some servers double a point that is written again.
         """
         self.reach, recorder = reach, self._context.recorder
         if lost is not None and recorder is not None:
@@ -127,6 +128,8 @@ class Repair:
             reach.reach_back(self.record.loss.first)
         if recorder is not None:
             reach.reach_back(recorder.lost_rows.oldest_queued(self._queue, besides=self._current_values))
+        if may_be_copy and reach.oldest and (loss := self.record.loss) is not None:
+            self._give_up(loss, "the new database cannot be read, and may have them already")
 
     def advance(self, may_resend: bool, is_connected: bool) -> None:
         """Call it every second."""

@@ -188,7 +188,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
         if "left_at" in request:
             move = self._databases.move(row, record, LogPosition(*request["left_at"]), request["former_ids"])
             record.expected, record.place = {}, row.place
-            repair.move_to(*move)
+            repair.move_to(*move, may_be_copy=request["may_be_copy"])
         record.expected |= request["expected"]
         record.assurance = request.get("assurance", record.assurance)
         if request.get("is_compared"):
