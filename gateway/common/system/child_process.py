@@ -2,17 +2,19 @@
 
 import asyncio
 import contextlib
+import io
 import os
 import signal
-from asyncio.subprocess import PIPE, Process
+import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.common.base.backoff import backoff
 from gateway.common.system import out_of_memory
 from gateway.common.system.container import memory_limit
 from gateway.common.util.log import Log
+from gateway.common.util.threads import in_thread
 
 RESTART_S: Final = 1.0  # initial restart delay; doubles each time
 AGAIN_S_MAX: Final = 60.0
@@ -24,6 +26,37 @@ def yield_to_broker() -> None:
     """Let the broker come before this child process, for the CPU and when memory runs out."""
     os.nice(5)
     out_of_memory.set_score(out_of_memory.COLLECTING)
+
+
+class Started(NamedTuple):
+    process: subprocess.Popen[bytes]
+    stdin: asyncio.WriteTransport
+    status: asyncio.Future[int]  # done when the process has ended
+
+
+async def start_process(command: list[str], descriptors: Sequence[int]) -> Started:
+    """Start a process in a process group of its own, since Ctrl-C is for the broker.
+
+    In a session of its own, Linux would give the child a full share of a core. uvloop's processes can get a group only
+    through ``preexec_fn``, for which uvloop makes a system call that the service's unit forbids.
+    """
+    read_end, write_end = os.pipe()
+    with io.FileIO(read_end) as childs_end:
+        own_end = io.FileIO(write_end, "w")  # the transport closes it
+        stdin, _ = await asyncio.get_running_loop().connect_write_pipe(asyncio.Protocol, own_end)
+        try:
+            process = subprocess.Popen(command, stdin=childs_end, process_group=0, pass_fds=descriptors)  # noqa: ASYNC220
+        except OSError:
+            stdin.close()
+            raise
+    return Started(process, stdin, asyncio.create_task(_exit_status(process, stdin)))
+
+
+async def _exit_status(process: subprocess.Popen[bytes], stdin: asyncio.WriteTransport) -> int:
+    try:
+        return await in_thread(process.wait)
+    finally:
+        stdin.close()
 
 
 @final
@@ -43,7 +76,7 @@ class ChildProcess:
     on_exit: Callable[[], None] = lambda: None
     error: str = ""  # why the last process ended, until the next one runs
     _killed_because: str = ""
-    _process: Process | None = None
+    _started: Started | None = None
     _task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -53,19 +86,17 @@ class ChildProcess:
     @property
     def pid(self) -> int | None:
         """The process id, or None while the process is not running."""
-        process = self._process
-        return process.pid if process is not None and process.returncode is None else None
+        started = self._started
+        return None if started is None or started.status.done() else started.process.pid
 
     def send(self, data: bytes) -> None:
         """Write to the standard input, if the process is running. A later process gets only the greeting."""
-        stdin = None if self._process is None else self._process.stdin
-        if self.pid is not None and stdin is not None and not stdin.is_closing():
-            stdin.write(data)
+        if self._started is not None and not self._started.stdin.is_closing():
+            self._started.stdin.write(data)
 
     def send_signal(self, number: int) -> None:
-        if self._process is not None and self._process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                self._process.send_signal(number)
+        if self._started is not None:
+            self._started.process.send_signal(number)  # does nothing once the process has ended
 
     def kill(self, reason: str) -> None:
         """Kill the process, which is then restarted."""
@@ -80,16 +111,12 @@ class ChildProcess:
         with contextlib.suppress(asyncio.CancelledError):
             await self._task
         self._task = None
-        process = self._process
-        if process is None or process.returncode is not None:
+        if (started := self._started) is None:
             return
-        with contextlib.suppress(ProcessLookupError):
-            process.send_signal(number)
-            try:
-                await asyncio.wait_for(process.wait(), STOP_S)
-            except TimeoutError:
-                process.kill()
-                await process.wait()
+        started.process.send_signal(number)
+        await asyncio.wait([started.status], timeout=STOP_S)
+        started.process.kill()
+        await asyncio.shield(started.status)
 
     async def _keep(self) -> None:
         loop = asyncio.get_running_loop()
@@ -97,15 +124,10 @@ class ChildProcess:
         while True:
             began = loop.time()
             try:
-                # Ctrl-C is for the broker, so the child leaves its process group before Python starts. uvloop lacks
-                # process_group, and in a session of its own Linux would give the child a full share of a core.
-                self._process = await asyncio.create_subprocess_exec(
-                    *self._command, stdin=PIPE, preexec_fn=os.setpgrp, pass_fds=self.descriptors
-                )
+                self._started = await start_process(self._command, self.descriptors)
                 self.error = ""
-                assert self._process.stdin is not None
-                self._process.stdin.write(self._greeting() if callable(self._greeting) else self._greeting)
-                status = await self._process.wait()
+                self.send(self._greeting() if callable(self._greeting) else self._greeting)
+                status = await asyncio.shield(self._started.status)  # ``stop`` cancels this task, and still needs it
                 why = f"exited with status {status}"
                 if self._killed_because:
                     why, self._killed_because = f"was killed, because {self._killed_because}", ""

@@ -114,7 +114,15 @@ def use_stand_ins(channel: int) -> None:
             return real_run([*stand_in, *words], pass_fds=[channel], **options)
         return real_run(words, **options)
 
+    def start_child(words, descriptors):
+        if module_of(words) == WEB:
+            return real_start_child([*stand_in, *words], [channel])
+        return real_start_child(words, descriptors)
+
     asyncio.create_subprocess_exec, subprocess.run = start, run_to_end
+    child_process = sys.modules.get("gateway.common.system.child_process")
+    if real_start_child := getattr(child_process, "start_process", None):  # the releases call asyncio themselves
+        child_process.start_process = start_child
 
 
 def become(request: dict, descriptors: list[int]) -> None:

@@ -17,6 +17,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Final, final
 
+from gateway.common.system import child_process
 from gateway.common.system.process_load import measure_loop
 from tests.support.process.pidfd import pidfd_open
 
@@ -56,7 +57,7 @@ def follow_skips(folder: Path) -> None:
     _module("broker.services.alarms.service").run_process = functools.partial(_ask_for_survey, folder / SURVEY_SOCKET)
     for package in ("inputs", "outputs"):  # the drill waits for them
         _module(f"connectors.{package}.__main__").yield_to_broker = lambda: None
-    asyncio.create_subprocess_exec = functools.partial(_start_child, asyncio.create_subprocess_exec)
+    child_process.start_process = functools.partial(_start_child, child_process.start_process)
     _module("connectors.inputs.__main__").measure_loop = lambda: _waking(measure_loop())  # it makes its own loop
     asyncio.new_event_loop = asyncio.events.new_event_loop = lambda: _waking(asyncio.SelectorEventLoop())
 
@@ -69,10 +70,11 @@ async def _ask_for_survey(path: Path, _settings: object) -> str:
         writer.close()
 
 
-async def _start_child(start_program, *command, **options):
+async def _start_child(start_program, command, descriptors):
     if command[-1].startswith("gateway.connectors."):
-        return _ForkedChild(command[-1], options["pass_fds"])
-    return await start_program(*command, **options)
+        child = _ForkedChild(command[-1], descriptors)
+        return child_process.Started(child, child.stdin, child.status)
+    return await start_program(command, descriptors)
 
 
 def _waking(loop: asyncio.AbstractEventLoop) -> asyncio.AbstractEventLoop:
@@ -82,7 +84,7 @@ def _waking(loop: asyncio.AbstractEventLoop) -> asyncio.AbstractEventLoop:
 
 @final
 class _ForkedChild:
-    """As much of ``asyncio.subprocess.Process`` as the broker uses."""
+    """As much of ``subprocess.Popen`` as the broker uses."""
 
     def __init__(self, package: str, inherited) -> None:
         reading, self._writing = os.pipe()
@@ -90,24 +92,19 @@ class _ForkedChild:
         if not self.pid:
             _run_as_child(package, reading, inherited)
         os.close(reading)
-        self.returncode: int | None = None
-        self.stdin = SimpleNamespace(write=functools.partial(os.write, self._writing), is_closing=lambda: False)
-        self._ended, self._pidfd = asyncio.Event(), pidfd_open(self.pid)
+        self.status, self._pidfd = asyncio.get_running_loop().create_future(), pidfd_open(self.pid)
+        self.stdin = SimpleNamespace(write=functools.partial(os.write, self._writing), is_closing=self.status.done)
         asyncio.get_running_loop().add_reader(self._pidfd, self._reap)
 
     def _reap(self) -> None:
         asyncio.get_running_loop().remove_reader(self._pidfd)
-        self.returncode = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
+        self.status.set_result(os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1]))
         os.close(self._pidfd)
         os.close(self._writing)
-        self._ended.set()
-
-    async def wait(self) -> int | None:
-        await self._ended.wait()
-        return self.returncode
 
     def send_signal(self, number: int) -> None:
-        os.kill(self.pid, number)
+        if not self.status.done():
+            os.kill(self.pid, number)
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)

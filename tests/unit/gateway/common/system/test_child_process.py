@@ -8,6 +8,7 @@ from unittest import mock
 import pytest
 
 from gateway.common.system import child_process
+from tests.support.process.waiting import until
 
 
 async def test_pause_doubles_until_a_run_lasts_and_each_end_has_its_own_cause(monkeypatch):
@@ -30,13 +31,17 @@ async def test_pause_doubles_until_a_run_lasts_and_each_end_has_its_own_cause(mo
         pauses_s.append(seconds)
         causes.append(child.error)
 
-    process = mock.Mock(wait=wait, returncode=None)
+    async def start_process(_command, _descriptors):
+        return child_process.Started(mock.Mock(), stdin, wait())
+
+    stdin = mock.Mock(is_closing=lambda: False)
+    monkeypatch.setattr(child_process, "start_process", start_process)
     monkeypatch.setattr(
         child_process,
         "asyncio",
         SimpleNamespace(
             sleep=sleep,
-            create_subprocess_exec=mock.AsyncMock(return_value=process),
+            shield=lambda status: status,
             get_running_loop=lambda: SimpleNamespace(time=lambda: now_s),
         ),
     )
@@ -45,17 +50,15 @@ async def test_pause_doubles_until_a_run_lasts_and_each_end_has_its_own_cause(mo
     assert pauses_s == [1, 2, 4, 8, 16, 32, 60, 60, 1, 2]
     assert causes[0] == "was killed, because it hangs"
     assert "lack of memory" in causes[1]
-    assert process.stdin.write.call_args_list == [mock.call(b"hello")] * 11
+    assert stdin.write.call_args_list == [mock.call(b"hello")] * 11
 
 
-async def test_child_that_ignores_the_signal_is_killed(monkeypatch):
-    ended = asyncio.Event()
-    process = mock.Mock(wait=ended.wait, kill=ended.set, returncode=None)
-    monkeypatch.setattr(asyncio, "create_subprocess_exec", mock.AsyncMock(return_value=process))
-    monkeypatch.setattr(child_process, "STOP_S", 0)
-    child = child_process.ChildProcess("web", [], mock.Mock())
+async def test_child_that_ignores_the_signal_is_killed(monkeypatch, tmp_path):
+    monkeypatch.setattr(child_process, "STOP_S", 0.05)
+    deaf = ["sh", "-c", f"trap '' INT; touch {tmp_path}/ready; exec cat"]
+    child = child_process.ChildProcess("web", deaf, mock.Mock())
     child.start()
-    await asyncio.sleep(0)
+    await until((tmp_path / "ready").exists, "no process")
     await child.stop(signal.SIGINT)
-    process.send_signal.assert_called_once_with(signal.SIGINT)
-    assert ended.is_set() and not child.error
+    assert child._started.status.result() == -signal.SIGKILL
+    assert not child.error
