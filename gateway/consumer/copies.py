@@ -272,7 +272,11 @@ class Copies:
             return
         self._unheard_retry_at_ms = self._clock_ms() + UNHEARD_RETRY_MS
         for copy in await self._in_thread(journal.oldest_unheard):
-            code = await self._publish(copy.message)
+            try:
+                code = await self._publish(copy.message)
+            except Exception:  # the copies of other topics must not wait for it
+                _log.exception("a copy to %s cannot be published: it stays in the journal", copy.message.topic)
+                continue
             if code < 0x80 and code != reasons.NO_MATCHING_SUBSCRIBERS:
                 await self._in_thread(partial(journal.release, copy, self._clock_ms()))
 

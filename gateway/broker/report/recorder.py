@@ -56,6 +56,7 @@ from gateway.common.status.report import (
 T = TypeVar("T")
 
 CHECKS_PER_TICK: Final = 40
+_OWN_MESSAGE_MS: Final = 1000  # so soon after its last packet, a message may still be that of the lost client
 _OF_INPUTS: Final = (CONNECTION, FAILING_TAGS, INPUT_OFFLINE)  # the causes of their lapses
 
 
@@ -330,6 +331,18 @@ class Recorder:
         self._port.state.returned.append((replaced, since, at))
         if others := sorted(set(topics) - set(replaced)):
             cut_off[client_id] = (others, since)
+
+    def follow_nameless(self, has_assigned_id: Callable[[str], bool]) -> None:
+        """End the interruptions of clients without an id on each topic that has had a later message, from anybody."""
+        outcomes = self._port.state
+        nameless = {client_id: cut for client_id, cut in outcomes.cut_off.items() if has_assigned_id(client_id)}
+        if not nameless:
+            return
+        heard_at = {tally.name: tally.last + self.offset_ms() for tally in outcomes.traffic.tallies.values()}
+        for client_id, (topics, since) in nameless.items():
+            resumed = [topic for topic in topics if heard_at.get(topic, 0) > since + _OWN_MESSAGE_MS]
+            if resumed:
+                self.topics_replaced(client_id, resumed, max(heard_at[topic] for topic in resumed))
 
     def clients_retired(self, is_retired: Callable[[str], bool]) -> None:
         """Drop the open interruptions of the client ids that will not return."""

@@ -62,7 +62,7 @@ class DiskLimit:
 
     def _end_wait(self, needed_bytes: int) -> None:
         new, old = self.wanted_bytes or self._auto_bytes, self.owner_bytes or self._auto_bytes
-        is_raised = new >= max(old, needed_bytes)
+        is_raised = new >= (self.owner_bytes or max(old, needed_bytes))  # "auto" can hold more than its present share
         fits = needed_bytes < new * FITTING_PERCENT // 100
         if self.is_waiting() and (is_raised or fits):
             self.owner_bytes = self.wanted_bytes

@@ -190,8 +190,6 @@ def delete_upload(gateway: Gateway, name: str) -> dict[str, str | bool]:
 def _give_role(gateway: Gateway, name: str, hosts: Sequence[str]) -> None:
     """Give a role to the login that a certificate creates, since one without a role is unrestricted."""
     settings = gateway.settings
-    if settings.tls_certificate_user == "off":
-        return
     login = hosts[0] if hosts and settings.tls_certificate_user == "san" else name
     access = Access(settings.access_file)
     is_known = login in access.roles or login in access.removed or login in Passwords(settings.passwords).names()

@@ -40,6 +40,7 @@ class Arrival:
         # the results, beside the tie of each reading
         self.has_ties: bool = False  # a tie other than 0 exists under one of its times, so it must carry its own
         self.possible_doubles: int = 0  # values
+        self.oldest_new_time: int = arrived  # of the readings that are no repeats
         self.late_times: list[int] = []  # of the readings whose series have later rows
         self._memory = memory
         self._offset = offset
@@ -66,6 +67,7 @@ class Arrival:
             )
             if is_steady:  # rule 3 in the usual case, without a look at each series
                 reading.tie = 0
+                self.oldest_new_time = min(self.oldest_new_time, reading.time)
                 source.steady = reading
                 self._memory.remember(source, reading, source.steady_mask, source.steady_list_id)
             else:
@@ -110,6 +112,7 @@ class Arrival:
                 return
 
         reading.tie = self._unused_tie(source, reading, known)
+        self.oldest_new_time = min(self.oldest_new_time, reading.time)
         self.has_ties = self.has_ties or reading.tie > 0
         if self._can_repeat(reading) and reading.tie > 0:
             self._reserve(reading, known)

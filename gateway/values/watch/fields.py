@@ -1,7 +1,8 @@
 """End the series of a field that has stopped while its device goes on sending.
 
-Many devices send only what changes, and a missing field then holds. So a field ends only if the device has been seen
-to repeat it unchanged. A *run* is a topic's latest messages that have the same fields.
+Many devices send only what changes, and a missing field then holds. Some of them also send everything while nothing
+changes. So a field ends only if the device has been seen to repeat it unchanged, and still repeats another number that
+came with it. A *run* is a topic's latest messages that have the same fields.
 """
 
 from typing import Final
@@ -39,7 +40,7 @@ def _begin_run(memory: Memory, view: View, shape: int, arrived: int) -> None:
         present = set(view.names())
         run.missing = [name for name in run.missing if name not in present]
     run.shape, run.first, run.messages, run.is_regular = shape, arrived, 0, False
-    run.compared_from = REGULAR_AFTER
+    run.compared_from = 1 if len(run.missing) > 0 and not run.still_repeats else REGULAR_AFTER
 
 
 def _expect_regular_fields(memory: Memory) -> None:
@@ -47,14 +48,17 @@ def _expect_regular_fields(memory: Memory) -> None:
     for name, series in memory.series.items():
         if series.is_regular and series.repeats >= _REPEATS_MIN and not series.is_ended:
             run.missing.append(name)
-        series.is_regular = False
     interval_ms = (run.last - run.first) // (run.messages - 1)
     run.overdue_at = run.last + max(_LASTING_MS, STOPPED_AFTER * interval_ms)
-    run.missing_from = 0
+    run.missing_from, run.still_repeats = 0, False
 
 
 def _overdue(run: Run, arrived: int) -> list[str]:
     run.missing_from += 1
+    if not run.still_repeats:
+        if run.missing_from >= REGULAR_AFTER - 1:  # before other fields can become regular
+            run.missing = []
+        return []
     if run.missing_from < STOPPED_AFTER or arrived < run.overdue_at:
         return []
     names, run.missing = run.missing[:NAMES_MAX], run.missing[NAMES_MAX:]
@@ -63,10 +67,9 @@ def _overdue(run: Run, arrived: int) -> list[str]:
 
 def _mark_regular(memory: Memory, view: View) -> None:
     memory.run.is_regular = True
-    for name in view.names():
-        series = memory.series.get(name)
-        if series is not None:
-            series.is_regular = True
+    present = set(view.names())
+    for name, series in memory.series.items():
+        series.is_regular = name in present
 
 
 def _count_repeats(memory: Memory, view: View) -> None:
@@ -75,10 +78,12 @@ def _count_repeats(memory: Memory, view: View) -> None:
     follows_compared = run.messages > run.compared_from
     for value in view.values():
         series = memory.series.get(value.name)
-        if series is not None and series.repeats < _REPEATS_MIN:
+        if series is not None:
             checksum = hash(str(value.value))
             if follows_compared and checksum == series.last_checksum:
-                series.repeats += 1
+                series.repeats = min(series.repeats + 1, _REPEATS_MIN)
+                if series.is_regular and isinstance(value.value, int | float):  # a text may only name the device
+                    run.still_repeats = True
             series.last_checksum = checksum
     if run.messages >= run.compared_from + _COMPARED:
         run.compared_from *= 4

@@ -100,6 +100,7 @@ class Run:
         self.missing: list[str] = []
         self.missing_from: i64 = 0  # so many messages
         self.overdue_at: i64 = 0
+        self.still_repeats: bool = False  # a regular number has come unchanged while the others were missing
 
 
 @final

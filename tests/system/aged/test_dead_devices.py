@@ -104,6 +104,20 @@ def test_device_without_a_client_id_that_never_says_goodbye_leaves_one_open_inte
     assert interrupted(gateway) == set()
 
 
+@pytest.mark.parametrize("next_id", ["", "press"])
+@pytest.mark.parametrize("is_there_before", [False, True])
+def test_any_later_sender_ends_the_interruption_of_a_client_without_an_id(gateway, next_id, is_there_before):
+    topics = ["hall/press", "hall/status"]
+    live = sending(gateway, next_id, topics) if is_there_before else None
+    time.sleep(30)
+    sending(gateway, "", ["hall/press", "hall/oven"]).close()
+    time.sleep(30)
+    live = live or gateway.wire(next_id)
+    for topic in topics:
+        live.publish_done(topic, b'{"level": 2}')
+    assert interrupted(gateway) == {"hall/oven"}
+
+
 def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):
     hub = sending(gateway, "hub", SENSORS)
     gateway.run(f"source add meter --topic {SENSORS[0]} --silence never")

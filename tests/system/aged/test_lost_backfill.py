@@ -55,3 +55,27 @@ def test_period_of_a_lost_value_is_incomplete_until_it_is_resent(tmp_path, loss)
         gateway.run("resend db --since 6h", code=None)
         time.sleep(80)
         assert verdict_at(measured, "hall/logger") != "incomplete"
+
+
+def test_lost_message_that_only_repeats_an_old_value_leaves_the_past_complete(tmp_path):
+    def send():
+        now = gateway.machine.utc_ms
+        values = [{"id": "setpoint", "v": 5, "q": True, "t": began}, {"id": "speed", "v": 7, "q": True, "t": now}]
+        with gateway.wire("device") as device:
+            device.publish_done("hall/press", json.dumps({"timestamp": now, "values": values}).encode())
+        time.sleep(80)
+
+    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"')
+    database = Database()
+    with virtual_outputs(lambda *_: [database]), VirtualGateway(tmp_path) as gateway:
+        gateway.run("output add influxdb db http://db.invalid --database plant -t 'hall/#'")
+        began = gateway.machine.utc_ms
+        send()
+        gateway.machine.skip(20 * 3600)
+        gateway.run("output pause db")
+        send()
+        gateway.run("queue drop db --yes")
+        gateway.run("output resume db")
+        time.sleep(80)
+        assert gateway.json("report --since 10m")["verdict"] == "incomplete"
+        assert gateway.json("report --since 10h --until 3h")["verdict"] != "incomplete"

@@ -259,10 +259,10 @@ def test_device_that_has_left_gets_a_first_row_only_while_it_keeps_its_rhythm(pl
 def test_field_that_stops_ends_its_series_unless_another_continues_it(plant, is_continued):
     add(plant, "press")
     for count in range(20):
-        send(plant, "press", "plant/press", temp=20, count=count)
+        send(plant, "press", "plant/press", temp=20, count=count, speed=5)
         time.sleep(5)
     for count in range(20):
-        send(plant, "press", "plant/press", temperature=21, count=count)
+        send(plant, "press", "plant/press", temperature=21, count=count, speed=5)
         time.sleep(5)
         if is_continued and count == 2:
             plant.run("source replace press --field temp=temperature")

@@ -104,6 +104,7 @@ class KnownTopics:
                     yield
         for client_id, at in self.clients.returns(self._recorder.clients_cut_off()).items():
             self._recorder.client_replaced(client_id, at)
+        self._recorder.follow_nameless(self._port.has_assigned_id)
 
     def _learn_added(self, counts: TopicCounts, heard: list[_Heard]) -> Iterator[None]:
         """Yields after each topic."""

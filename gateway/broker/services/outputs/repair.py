@@ -122,6 +122,7 @@ class Repair:
             recorder.lost_rows.replace(self._queue, lost)
         if reach.oldest:
             self._record_loss(0, reach.oldest, is_certain=True)
+        if reach.oldest and not may_be_copy:
             self._context.send_current_values(self._queue)
         reach.add_current_values((arrived, arrived) for arrived in self._current_values if 0 < arrived < reach.since)
         if self.record.loss is not None:

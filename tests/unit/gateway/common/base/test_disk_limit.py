@@ -96,3 +96,11 @@ def test_a_restart_on_a_crowded_disk_keeps_what_is_stored() -> None:
     follower = DiskLimit()
     follower.measure(100 * MIB, 5 * GIB, GIB, 4 * GIB, 1000)
     assert follower.limit() == 6 * GIB
+
+
+def test_a_raised_limit_applies_although_the_queues_exceed_it() -> None:
+    limit, gib = DiskLimit(), 1024 * MIB
+    limit.configure(gib, 0)
+    limit.measure(60 * gib, 11 * gib, 0, 4 * gib, 0)
+    limit.configure(10 * gib, 0, 11 * gib)
+    assert not limit.is_waiting()

@@ -7,7 +7,7 @@ from tests.support.hinted_rows import Plant
 
 
 def ends(plant):
-    return [(row.name, row.quality) for row in plant.rows if row.value is None]
+    return [(row.name, row.quality) for row in plant.rows if row.value is None and row.text is None]
 
 
 def send(plant, messages, pause_s=10):
@@ -20,7 +20,7 @@ def full(count):
 
 
 def without_temp(count):
-    return [{"speed": n + 0.25} for n in range(count)]
+    return [{"speed": n // 2 + 0.25} for n in range(count)]
 
 
 @pytest.mark.parametrize("before", [20, 300])  # without and with a plan
@@ -42,6 +42,22 @@ def test_field_of_a_device_that_sends_only_changes_holds():
     plant = Plant()
     send(plant, [{"temp": n, "speed": n, "shift": n // 20} for n in range(300)])
     send(plant, [{"speed": n, "shift": 15} for n in range(50)])
+    assert ends(plant) == []
+
+
+@pytest.mark.parametrize(
+    ("regular", "later"),
+    [
+        (lambda n: {"count": 0, "setpoint": 180}, lambda n: {"count": n + 1}),
+        (lambda n: {"count": 0, "setpoint": 180, "mode": "auto"}, lambda n: {"count": n + 1, "mode": "auto"}),
+        (lambda n: {"good": n, "scrap": 0}, lambda n: {"alive": 1}),
+        (lambda n: {"temp": 20 + n // 4, "count": n}, lambda n: {"count": 100 + n}),
+    ],
+    ids=["everything while idle", "with a constant text", "heartbeat in a pause", "rounded value goes flat"],
+)
+def test_field_holds_unless_its_device_still_repeats_a_number_that_came_with_it(regular, later):
+    plant = Plant()
+    send(plant, [*map(regular, range(30)), *map(later, range(100))])
     assert ends(plant) == []
 
 
