@@ -1,4 +1,4 @@
-"""Find the queued messages that lower limits of single queues would delete."""
+"""Compare lower limits in the settings with the queued messages."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -8,6 +8,7 @@ from gateway.broker.core.outbound.permissions import rule_of
 from gateway.broker.store.admin.queue_reader import QueueError, queue_users, waiting
 from gateway.broker.store.db.connection import DATABASE
 from gateway.common.base.destinations import replay_id, uplink_id
+from gateway.common.base.disk_limit import FITTING_PERCENT
 from gateway.common.base.limits import ClientQueueLimits, queue_limits_of
 from gateway.common.control import commands
 from gateway.common.errors import NoBrokerError
@@ -62,6 +63,18 @@ def deletions(gateway: Gateway, old: Settings, new: Settings) -> list[str]:
     except QueueError as error:
         gateway.warn(f"the queues were not compared with the new limits: {error}")
         return []
+
+
+def warn_of_waiting_limit(gateway: Gateway, old: Settings, new: Settings) -> None:
+    if not _is_lower(new.store_max_bytes, old.store_max_bytes):
+        return
+    try:
+        store = gateway.ask(commands.status)["store"]
+    except NoBrokerError:
+        return
+    queued = store["used_bytes"] - store["kept_bytes"]
+    if queued >= new.store_max_bytes * FITTING_PERCENT // 100:
+        gateway.warn(f"store.max_bytes: the queues hold {size(queued)}, so the earlier limit stays until they fit")
 
 
 def _is_lower(new: int, old: int) -> bool:

@@ -9,6 +9,7 @@ from typing import Annotated, BinaryIO, Final, NotRequired, TypedDict, cast
 from gateway.common.auth import trust
 from gateway.common.auth.ca import AUTHORITY_DAYS, DAYS, Authority, check_name
 from gateway.common.auth.certificates import read_chain
+from gateway.common.auth.client_certificates import issued_in
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
 from gateway.common.auth.role_rules import role_of_new_login
@@ -140,6 +141,12 @@ def revoke(gateway: Gateway, name: str) -> Revocation:
     else:
         gateway.warn(f"the revocation takes effect once the gateway has {authority.revocations} as tls.crl")
     return {"name": name, "revoked": revoked}
+
+
+def count_valid(gateway: Gateway, login: str | None) -> int:
+    """Return how many of the gateway's own client certificates log in under that name."""
+    issued = [row for row in issued_in(gateway.data_dir / "ca") if row.name == login]
+    return sum(not row.revoked and 1000 * row.expires > read_clocks().wall_ms for row in issued)
 
 
 @operation("GET", "/certificates/files", ADMIN, audited=True)

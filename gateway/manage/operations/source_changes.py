@@ -4,7 +4,6 @@ import time
 from typing import Any, Final, TypedDict
 
 from gateway.broker.machines.identity import Machine
-from gateway.common.auth.client_certificates import issued_in
 from gateway.common.auth.tokens import ADMIN
 from gateway.common.base.acl import covers
 from gateway.common.changes.differences import Difference
@@ -15,7 +14,6 @@ from gateway.common.messages import invalid, message
 from gateway.common.settings.groups.source import FIELDS
 from gateway.common.status.sources import ADDED, DEVICE, NODE, TOPICS, Removals, SourceSummary
 from gateway.common.util.filter_index import index_of
-from gateway.common.util.times import utc_ms
 from gateway.manage.editing import recording
 from gateway.manage.editing.row_editor import INPUTS, SOURCES, Edit
 from gateway.manage.gateway import Gateway
@@ -112,8 +110,7 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     removals = gateway.ask(commands.source_retire, dry_run=True, **request)
     _require_drained(source, removals)
     login = source["login"] if source["kind"] == DEVICE else None
-    issued = [row for row in issued_in(gateway.data_dir / "ca") if row.name == login]
-    valid = sum(not row.revoked and 1000 * row.expires > utc_ms() for row in issued)
+    valid = certificates.count_valid(gateway, login)
     members = members_of(source, everyone)
     cut_off = machines_on_login(gateway, login) if login else []
     former_logins = _former_logins(gateway, source)
@@ -122,9 +119,9 @@ def retire(gateway: Gateway, name: str, dry_run: bool = False) -> Retired:
     _record_retirement(gateway, source, members, login, dry_run)
     if not dry_run:
         if login:
-            _remove_login(gateway, login, source["has_account"], valid > 0)
+            _remove_login(gateway, login, source["has_account"])
         for former in former_logins:
-            _remove_login(gateway, former, False, any(row.name == former for row in issued_in(gateway.data_dir / "ca")))
+            _remove_login(gateway, former, False)
         deadline = time.monotonic() + DRAIN_S
         while (removals := gateway.ask(commands.source_retire, **request))["waiting"] and time.monotonic() < deadline:
             time.sleep(0.5)
@@ -248,9 +245,7 @@ def _without_rows(gateway: Gateway, machines: list[SourceSummary]) -> Edit:
     return edit
 
 
-def _remove_login(gateway: Gateway, login: str, has_account: bool, has_certificate: bool) -> None:
-    if has_certificate:
-        certificates.revoke.function(gateway, login)
+def _remove_login(gateway: Gateway, login: str, has_account: bool) -> None:
     if not has_account:  # only a user with a role or a password can be removed
         users.set_role.function(gateway, login, DEVICE)
     users.remove.function(gateway, login)

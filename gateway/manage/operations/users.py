@@ -185,13 +185,13 @@ def address(gateway: Gateway) -> ClientEndpoint:
 
 @operation("DELETE", "/users", ADMIN)
 def remove(gateway: Gateway, name: str) -> RemovedUser:
-    """Remove a user, close its connections and revoke its tokens. Return its persistent sessions, which keep their
-    queues.
+    """Remove a user, close its connections, and revoke its tokens and certificates. Return its persistent sessions,
+    which keep their queues.
     """
     name = _login_of(gateway, name)
     passwords, access = _passwords(gateway), Access(gateway.settings.access_file)
     _keep_an_admin(gateway, access, {name})
-    _revoke_tokens(gateway, name)  # first: they would return with a new user of this name
+    _revoke_credentials(gateway, name)  # first: they would return with a new user of this name
     if name in passwords.names() or name not in access.roles:  # certificate users have no password
         passwords.remove(name)
     try:
@@ -315,7 +315,11 @@ def _keep_an_admin(gateway: Gateway, access: Access, leaving: set[str]) -> None:
         raise RefusedError(f"{who}: add another one first")
 
 
-def _revoke_tokens(gateway: Gateway, user: str) -> None:
+def _revoke_credentials(gateway: Gateway, user: str) -> None:
+    from gateway.manage.operations import certificates  # few commands need cryptography
+
+    if certificates.count_valid(gateway, user):
+        certificates.revoke.function(gateway, user)
     if names := Tokens(gateway.data_dir / TOKENS).revoke_made_by(user):
         gateway.warn(f"revoked the API tokens that {user} has made: {first_few(names, _TOKENS_NAMED_MAX)}")
 

@@ -187,3 +187,16 @@ def test_certificate_files_are_polled_often_enough() -> None:
     """New files take effect within 5 s: one poll sees the change, and the next loads it."""
     assert 2 * POLL_MS <= 4000
     assert CERTIFICATE_S <= 4
+
+
+def test_certificate_of_a_removed_user_does_not_return_with_a_new_user_of_that_name(tmp_path: Path) -> None:
+    authority, port = Authority(tmp_path / "data/ca", read_clocks().wall_ms), free_port()
+    authority.create("plant")
+    cert, key = authority.issue("gateway", server=True, hosts=["localhost", "127.0.0.1"])
+    settings = {"tls.cert": cert, "tls.key": key, "tls.client_ca": authority.certificate}
+    former = ssl.create_default_context(cafile=str(authority.certificate))
+    former.load_cert_chain(*authority.issue("plc"))
+    with Broker(tmp_path / "data", settings | {"listeners.mtls": f"127.0.0.1:{port}"}):
+        for line in ("add plc --generate", "remove plc", "add plc --generate"):
+            run("user", *line.split(), "--data-dir", str(tmp_path / "data"))
+        Wire.connect(port, "plc", tls=former, code=5).close()

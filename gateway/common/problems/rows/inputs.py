@@ -38,10 +38,10 @@ INPUT_TAGS_FAILING: Final = _of_input(
     name="input_tags_failing",
     quiet_s=10,
     message="the source {subject} cannot read {tags}",
-    step="`forebay input test {arg}` shows each tag; check a device that is busy or does not answer, and "
+    step="`forebay input test {arg}` says why for each tag; check a device that is busy or does not answer, and "
     "correct wrong tags with `forebay input set --tags FILE {arg}`",
     ends="when it reads all of them",
-    begins="a PLC keeps refusing some tags of an input, or their bytes are no value",
+    begins="a PLC keeps refusing some tags of an input, or their bytes are no value, or may be a negative number",
     recovery="the source {subject} has no more failing tags",
     link=_to_form("Check a device that is busy or does not answer. Correct or remove wrong tags."),
     source_state="tags failing",

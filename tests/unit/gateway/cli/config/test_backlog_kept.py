@@ -70,6 +70,7 @@ def test_lower_disk_limit_by_hand_keeps_the_backlog(site, tmp_path):
     with Wire.connect(broker.port, "plc") as plc:
         for _ in range(30):
             plc.expect(mqtt.PUBACK, pid=plc.publish("line/a", random.randbytes(100_000), 1))
+    assert "the earlier limit stays" in run("config", "set", "store.max_bytes=1MiB", "--dry-run").err
     broker.kill9()
     file.write_text('store.max_bytes = "1MiB"\nstore.push_back_s = 0\n' + file.read_text())
     with Broker(tmp_path / "data", arguments=["--config", str(file)]) as restarted:

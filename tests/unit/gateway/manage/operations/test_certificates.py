@@ -78,7 +78,7 @@ def test_certificate_of_a_new_login_is_that_of_a_device(tmp_path):
     assert roles == {"press": "device", "historian": "application", "mes": "application"}
 
 
-@pytest.mark.parametrize(("source", "logins"), [("cn", ["press"]), ("san", ["press.plant"]), ("off", [])])
+@pytest.mark.parametrize(("source", "logins"), [("cn", ["press"]), ("san", ["press.plant"]), ("off", ["press"])])
 def test_role_goes_to_the_login_that_the_certificate_gives(tmp_path, source, logins):
     gateway = prepared(tmp_path, f'tls.certificate_user = "{source}"')
     certificates.create_ca.function(gateway)
