@@ -118,6 +118,14 @@ def test_any_later_sender_ends_the_interruption_of_a_client_without_an_id(gatewa
     assert interrupted(gateway) == {"hall/oven"}
 
 
+def test_dead_device_interrupts_the_series_that_a_mapping_makes_of_it(gateway, database):
+    gateway.run("mapping add line --topic 'line/+/data' --group Plant --node Line --device '{2}'")
+    sending(gateway, "press", ["line/press/data"]).close()
+    time.sleep(30)
+    (pattern,) = {gap.source_pattern for gap in gaps_in(database)}
+    assert re.search(pattern, "uns/Plant/Line/press/level") and not re.search(pattern, "uns/Plant/Line/oven/level")
+
+
 def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):
     hub = sending(gateway, "hub", SENSORS)
     gateway.run(f"source add meter --topic {SENSORS[0]} --silence never")

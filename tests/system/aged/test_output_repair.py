@@ -190,6 +190,16 @@ def test_empty_database_that_an_output_moves_to_gets_the_past_or_has_a_gap(site,
     assert site.settled(site.databases["http://second.invalid"]) == result
 
 
+def test_database_that_gets_the_past_after_a_move_stores_a_mapped_value_once(site):
+    site.add(options="-t 'spBv1.0/#'")
+    site.run("output add influxdb nodes http://nodes.invalid --database plant -t 'spBv1.0/#'")
+    site.run("mapping add line --topic works/hall1 --group Plant --node Line")
+    site.send("a")
+    site.run("output set db --url http://second.invalid")
+    time.sleep(30)
+    assert list(site.databases["http://second.invalid"].rows.values()) == ["a"]
+
+
 def test_unreadable_database_that_an_output_moves_to_has_a_gap_and_gets_no_point_again(site):
     site.add()
     site.send("a")

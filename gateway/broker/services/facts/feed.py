@@ -129,6 +129,6 @@ class Feed:
         self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
         records = self._context.machine_records()
         report["interruptions"] += uncollected_in(destination.taken, records, self._settings(), self._context.utc())
-        found = gaps.gaps_in(report, self._writer, records, query.decoded_prefix)
+        found = gaps.gaps_in(report, self._writer, records, self._settings())
         told, self._told_gaps, self._records_from = self._told_gaps, found, report["from"]
         return gaps.changes(told, found, Sweep(self._writer, self._as_of, report["from"], report["from"]))

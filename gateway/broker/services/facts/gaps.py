@@ -10,26 +10,28 @@ from gateway.broker.core.model.traffic import UNKNOWN_TOPIC
 from gateway.broker.machines.records import Records
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report.period_records import PADDING_MS
-from gateway.broker.services.facts.stored_sources import pattern_for
+from gateway.broker.services.facts.stored_sources import mapped_from, pattern_for
 from gateway.common.settings.groups.source_parts import node_filter
+from gateway.common.settings.table import Settings
 from gateway.common.status.facts import GAP, INTERRUPTION, Gap, Sweep
 from gateway.common.status.report import FilledRow, GapRow, InterruptionRow, Report
 
 MACHINES_MAX: Final = 50  # a gap of more has one row, without a machine
 
 
-def gaps_in(report: Report, writer: str, records: Records, decoded_prefix: str) -> set[Gap]:
+def gaps_in(report: Report, writer: str, records: Records, settings: Settings) -> set[Gap]:
     """Return them without ``as_of``, so that they can be compared with earlier ones. A gap that grows keeps its id."""
     found = set()
     alike: Counter[object] = Counter()
-    for gap in _without_ids(report, writer, records, decoded_prefix):
+    for gap in _without_ids(report, writer, records, settings):
         key = (gap.kind, gap.machine, gap.topic, gap.since, gap.cause, gap.is_filled)
         alike[key] += 1
         found.add(gap._replace(id=zlib.crc32(repr((key, alike[key])).encode())))
     return found
 
 
-def _without_ids(report: Report, writer: str, records: Records, decoded_prefix: str) -> Iterator[Gap]:
+def _without_ids(report: Report, writer: str, records: Records, settings: Settings) -> Iterator[Gap]:
+    decoded_prefix = settings.decoded_prefix
     common_names = records.common_names()
     moved_parts = [owned.part for owned in records.owned_around(ANY) if owned.part.series]
 
@@ -46,7 +48,8 @@ def _without_ids(report: Report, writer: str, records: Records, decoded_prefix: 
         if source.startswith(UNKNOWN_TOPIC):
             return pattern_for([ANY], (), decoded_prefix)
         may_be_node = source.count("/") == 1 and "#" not in source and "+" not in source  # shown as GROUP/NODE
-        return pattern_for([source, node_filter(source)] if may_be_node else [source], moved_parts, decoded_prefix)
+        own = [source, node_filter(source)] if may_be_node else [source]
+        return pattern_for([*own, *mapped_from(source, settings.mapping, decoded_prefix)], moved_parts, decoded_prefix)
 
     def for_each_machine(row: GapRow | FilledRow | InterruptionRow, kind: str, has_ended: bool) -> Iterator[Gap]:
         is_of_service = row.get("destination") not in (None, writer)  # which publishes other topics than it reads

@@ -4,7 +4,9 @@ import re
 from collections.abc import Iterable
 
 from gateway.broker.machines.sources import ANY, SPARKPLUG
+from gateway.common.base.decoded_topics import source_topic
 from gateway.common.base.topics import overlap
+from gateway.common.settings.groups.mapping import LEVEL, MappingRow
 from gateway.common.settings.groups.source_parts import Part
 
 
@@ -14,6 +16,21 @@ def with_decoded(filter: str, decoded_prefix: str) -> list[str]:
         return [filter]
     _namespace, group, _kind, node, *_ = [*filter.replace("#", "+").split("/"), "+", "+"]
     return [filter, f"{decoded_prefix}/{group}/{node}/#"]
+
+
+def mapped_from(filter: str, mappings: Iterable[MappingRow], decoded_prefix: str) -> list[str]:
+    """Return filters for the sources that the mappings make of these plain topics."""
+    levels = [level.replace("#", "+") for level in filter.split("/")]
+
+    def filled(template: str) -> str:
+        text = LEVEL.sub(lambda found: "".join(levels[int(found[1]) - 1 : int(found[1])]) or "+", template)
+        return "+" if "+" in text else text
+
+    return [
+        source_topic(decoded_prefix, filled(row.group), filled(row.node), filled(row.device) or None) + "/#"
+        for row in mappings
+        if overlap(row.topic, filter)
+    ]
 
 
 def pattern_for(filters: list[str], parts: Iterable[Part], decoded_prefix: str) -> str:

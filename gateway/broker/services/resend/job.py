@@ -386,7 +386,8 @@ class ResendJob:
         """A database has also lost the rows of the topics that its output took then, and no longer does."""
         target = self._port.target(queue, topic)
         if target is None and any(arrived <= end and matches(former, topic) for former, end in self._former_filters):
-            return self._port.output_target(queue)
+            is_withheld = any(matches(own, topic) for own in self._port.filters([queue]))  # since it repeats values
+            return None if is_withheld else self._port.output_target(queue)
         return target
 
     def _services_for(self, stored: StoredMessage, topic: str) -> list[str]:
