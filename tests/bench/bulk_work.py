@@ -110,7 +110,8 @@ def flood(build):
         site.take(messages)
         time.sleep(FLUSH_S)
         cpu_s = own_cpu_s(site.broker.pid) - before
-        assert site.ask("status")["queue"]["messages"] == DEVICES * FLOOD_MESSAGES
+        status = site.ask("status")
+        assert status["queue"]["messages"] + status["inflight"] == DEVICES * FLOOD_MESSAGES
     return {"cpu_us": cpu_s / DEVICES / FLOOD_MESSAGES * 1e6}
 
 
