@@ -57,6 +57,10 @@ class OutcomePort:
         """Return the UTC ms up to which each connected device is known to have been alive. ``now`` is monotonic."""
         return self._core.utc_at(interruptions.heard_until(self._core, now))
 
+    def is_connected(self, client_id: str) -> bool:
+        session = self._core.sessions.get(client_id)
+        return session is not None and session.connection is not None
+
     def take_misdated(self) -> list[Misdated]:
         """Return the deliveries that steps of the clock have shown to be misdated since the last call."""
         unset = self._core.arrivals.unset

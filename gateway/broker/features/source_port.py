@@ -9,7 +9,7 @@ from gateway.broker.core.log.history_scope import has_history
 from gateway.broker.core.log.outcomes import is_device
 from gateway.broker.core.log.queue_age import age_of
 from gateway.broker.core.model.broker_state import Core
-from gateway.broker.core.model.client_history import DENIED
+from gateway.broker.core.model.client_history import ASSIGNED_PREFIX, DENIED
 from gateway.broker.core.model.collector_clients import Replacement
 from gateway.broker.core.model.message import UNDATED
 from gateway.broker.core.model.refused_logins import host_of
@@ -65,7 +65,7 @@ class SourcePort:
 
     def has_assigned_id(self, client_id: str) -> bool:
         record = self._core.client_records.get(client_id)
-        return record is not None and record.assigned
+        return client_id.startswith(ASSIGNED_PREFIX) if record is None else record.assigned
 
     def retained_arrivals(self, filter: str) -> dict[str, int]:
         """Return when the retained messages of a filter arrived, by topic and in UTC ms."""

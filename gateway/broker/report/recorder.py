@@ -18,7 +18,7 @@ from gateway.broker.core.model.outcomes import (
 from gateway.broker.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Event
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.machines import sources
-from gateway.broker.report import awaited, misdated, stops
+from gateway.broker.report import absentees, awaited, misdated, stops
 from gateway.broker.report.clock_steps import ClockSteps
 from gateway.broker.report.closures import IGNORED_MAX, ClosedGap, Closure
 from gateway.broker.report.ledger import Ledger
@@ -140,6 +140,7 @@ class Recorder:
         )
         self._clock = ClockSteps(ledger)
         self._stops = stops.StopWatch(ledger.state, port.state.traffic, now())
+        self._started = now()
         self._writer = LedgerWriter(ledger, self._queues)
         self._unchecked: list[int] = []  # the sids that ``tick`` has yet to check in this round
         _guarded(lambda self: self._resume(previous, era))(self)
@@ -439,6 +440,7 @@ class Recorder:
         collected = {topic for destination in self._destinations.by_sid.values() for topic in destination.topics}
         unreachable = {topic for topic, cause, _since in self.lapses() if cause == CONNECTION}
         self._stops.stopping(collected, set(self.polled_topics) - unreachable, self._ledger.now())
+        self._ledger.state.await_return(self._port.state.left_at_stop)
         self._ledger.marks.force()
 
     def stopped(self) -> None:
@@ -479,6 +481,7 @@ class Recorder:
             misdated.record_polls(self._ledger, self.polled_topics, self.undated_topics, step)
         misdated.record_deliveries(self._ledger)
         self._stops.tick(self._ledger.pending, self._ledger.now(), self._ledger.utc())
+        absentees.follow(self._ledger, self._ledger.now() - self._started)
         self._clock.missed = self._clock.missed._replace(ms=0)
         self.traffic.tick(self._ledger.now(), self._port.offset_ms())
         self._clock.follow_synchronisation()

@@ -191,6 +191,7 @@ class State:
     offline: dict[str, tuple[str, int]] = field(default_factory=dict)  # nodes' open interruptions: cause and start
     # Publishers that have lost their connection, by client id: their topics, and since when.
     cut_off: dict[str, tuple[list[str], int]] = field(default_factory=dict)
+    left_at_stop: dict[str, tuple[list[str], int]] = field(default_factory=dict)  # likewise; they may yet return
     lapses: list[tuple[str, str, int]] = field(default_factory=list)  # of declared sources: filter, cause and start
     resuming: list[str] = field(default_factory=list)  # the topics of the inputs that account for their own downtime
     awaited: dict[str, int] = field(default_factory=dict)  # collectors' client ids that have had no session: since when
@@ -222,6 +223,12 @@ class State:
 
     def forget_offline(self, is_retired: Callable[[str], bool]) -> None:
         self.offline = {source: since for source, since in self.offline.items() if not is_retired(source)}
+
+    def await_return(self, publishers: Mapping[str, tuple[list[str], int]]) -> None:
+        self.left_at_stop |= publishers
+
+    def end_wait(self, client_id: str) -> None:
+        del self.left_at_stop[client_id]
 
     def set_lapses(self, lapses: Mapping[tuple[str, str], int]) -> None:
         self.lapses = [(source, cause, since) for (source, cause), since in lapses.items()]
@@ -383,7 +390,7 @@ def pack(destination: Destination) -> bytes:
 
 def state_rows(state: State) -> dict[str, bytes]:
     values = dict(vars(state))
-    names = ("offline", "cut_off", "lapses", "clock_errors", "rejections", "stopped_sources", "stops")
+    names = ("offline", "cut_off", "left_at_stop", "lapses", "clock_errors", "rejections", "stopped_sources", "stops")
     interruptions = {name: values.pop(name) for name in names}
     return {STATE_KEY: zlib.compress(_json(values), 3), INTERRUPTIONS_KEY: zlib.compress(_json(interruptions), 3)}
 

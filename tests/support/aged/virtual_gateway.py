@@ -50,11 +50,12 @@ class VirtualGateway(contextlib.ExitStack):
             assert not self._serving.done(), self._serving.result()
             self._terminate = self.machine.loop.signal_handlers[signal.SIGTERM]
             self.push(starting.pop_all())
-        self.callback(self._stop)
+        self.callback(self.stop)
         return self
 
-    def _stop(self):
-        self._terminate()
+    def stop(self):
+        if not self._serving.done():  # a second signal would end this process
+            self._terminate()
         assert self.machine.loop.run_until_complete(self._serving) == 0, self.log.getvalue()
         assert "ERROR" not in self.log.getvalue(), self.log.getvalue()
 

@@ -126,6 +126,26 @@ def test_dead_device_interrupts_the_series_that_a_mapping_makes_of_it(gateway, d
     assert re.search(pattern, "uns/Plant/Line/press/level") and not re.search(pattern, "uns/Plant/Line/oven/level")
 
 
+@pytest.mark.parametrize("client_id", ["press", ""])
+def test_only_a_device_that_does_not_return_after_a_restart_is_interrupted(gateway, database, client_id):
+    sending(gateway, client_id, ["hall/press"], keep_alive=60)
+    heard = gateway.machine.utc_ms
+    time.sleep(45)
+    sending(gateway, client_id and "oven", ["hall/oven"], keep_alive=60)
+    gateway.stop()
+    with VirtualGateway(gateway.folder, beside=gateway) as restarted:
+        sending(restarted, client_id and "oven", ["hall/oven"])
+        time.sleep(100)
+        assert complete_until(database) <= heard
+        time.sleep(60)
+        lost = [row for row in restarted.json("report")["interruptions"] if row["cause"] == "connection"]
+        assert [(row["source"], row["ongoing"]) for row in lost] == [("hall/press", True)]
+        assert abs(lost[0]["from"] - heard) < 2000
+        assert gateway.machine.utc_ms - complete_until(database) < 15_000
+        sending(restarted, client_id, ["hall/press"])
+        assert interrupted(restarted) == set()
+
+
 def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):
     hub = sending(gateway, "hub", SENSORS)
     gateway.run(f"source add meter --topic {SENSORS[0]} --silence never")

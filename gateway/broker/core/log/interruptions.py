@@ -23,13 +23,17 @@ AWAITED_MS_MAX: Final = 450_000  # the timeout of a keep alive of 5 minutes
 def disconnected(core: Core, connection: Connection, session: Session, clean: bool) -> None:
     """Note an interruption if a publisher of plain messages has lost its connection."""
     outcomes = core.outcomes
-    if not outcomes.on or clean or core.stopping or connection.nodes or not _can_be_cut_off(connection):
+    if not outcomes.on or clean or connection.nodes or not _can_be_cut_off(connection):
         return
     topics = sources_of(core, connection)
-    if topics and session.client_id not in outcomes.cut_off:
+    since = int(connection.last_packet_at + core.arrivals.offset_ms)
+    if core.stopping:
+        if topics and _is_awaited(connection) and not connection.is_input and len(outcomes.left_at_stop) < CUT_OFF_MAX:
+            outcomes.left_at_stop[session.client_id] = (at_most(topics, FEW_NAMES), since)
+    elif topics and session.client_id not in outcomes.cut_off:
         if len(outcomes.cut_off) >= CUT_OFF_MAX:
             _end(core, next(iter(outcomes.cut_off)), core.checked_at)
-        outcomes.cut_off[session.client_id] = (topics, int(connection.last_packet_at + core.arrivals.offset_ms))
+        outcomes.cut_off[session.client_id] = (topics, since)
 
 
 def _can_be_cut_off(connection: Connection) -> bool:
@@ -56,10 +60,14 @@ def heard_until(core: Core, now: i64) -> i64:
     """
     earliest = now
     for connection in core.connections:
-        is_awaited = connection.connected and 0 < connection.keep_alive_ms <= AWAITED_MS_MAX
+        is_awaited = connection.connected and _is_awaited(connection)
         if is_awaited and connection.last_packet_at < earliest and _is_device(connection):
             earliest = connection.last_packet_at
     return earliest
+
+
+def _is_awaited(connection: Connection) -> bool:
+    return 0 < connection.keep_alive_ms <= AWAITED_MS_MAX
 
 
 def _is_device(connection: Connection) -> bool:

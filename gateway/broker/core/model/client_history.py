@@ -14,6 +14,7 @@ from mypy_extensions import i64
 from gateway.common.base.loop_prevention import ORIGIN
 from gateway.mqtt.packets import V5, Connect, Publish
 
+ASSIGNED_PREFIX: Final = "auto-"  # of the ids that the broker gives to clients without one
 CLIENTS_MAX: Final = 4096  # the least recently connected are evicted
 # limits on recorded topics and filters, which clients can invent freely
 NAMES_MAX: Final = 200  # per client

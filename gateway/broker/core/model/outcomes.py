@@ -185,6 +185,7 @@ class Outcomes:
         self.backdated: dict[int, tuple[int, int]] = {}  # by sid: start and end of the backdated arrival times
         self.read_to: dict[int, int] = {}  # the offset up to which a stream's service has handled its messages
         self.cut_off: dict[str, tuple[list[str], int]] = {}  # by client id: a publisher's topics, and since when
+        self.left_at_stop: dict[str, tuple[list[str], int]] = {}  # likewise, of those that this stop disconnects
         # Like ``cut_off``, with the time at which the publisher returned.
         self.returned: list[tuple[list[str], int, int]] = []
         self.rejected: list[Rejected] = []

@@ -24,7 +24,7 @@ from gateway.broker.core.log.priority_queues import enable_priorities, has_queue
 from gateway.broker.core.model.backlog import RELEASED, SENT, STAGED, Backlog
 from gateway.broker.core.model.broker_state import SESSION_END as SESSION_TIMER
 from gateway.broker.core.model.broker_state import Core
-from gateway.broker.core.model.client_history import ClientHistory, remember
+from gateway.broker.core.model.client_history import ASSIGNED_PREFIX, ClientHistory, remember
 from gateway.broker.core.model.commit import SEND_CONNACK
 from gateway.broker.core.model.connection import CONNECTING
 from gateway.broker.core.model.line_contacts import LineContacts
@@ -253,7 +253,7 @@ def gets_persistent_session(core: Core, connect: Connect) -> bool:
 def new_client_id(core: Core) -> str:
     """Make up a client id. A linear congruential generator stands in for randomness, which the core lacks."""
     core.seed = (core.seed * 6364136223846793005 + 1442695040888963407) % 2**64
-    return f"auto-{core.seed:016x}-{core.next_sid}"
+    return f"{ASSIGNED_PREFIX}{core.seed:016x}-{core.next_sid}"
 
 
 def admit(core: Core, connection: Connection, connect: Connect, now: i64) -> None:

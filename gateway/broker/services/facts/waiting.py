@@ -35,6 +35,7 @@ def delivered_until(recorder: Recorder, resends: ResendPort, destination: Destin
     ]
     reader = QueueReader(ledger, recorder.replays.get)
     times = [now - IN_TRANSIT_MS, ledger.port.heard_until(ledger.now())]
+    times += [since for _topics, since in ledger.state.left_at_stop.values()]
     times += [first for first, _, _ in ages.paused(ledger.now())]
     for queue in reader.describe([destination.sid, *feeders], False, ages.delayed(ledger.now())):
         # The ranges of live traffic are much too wide, but an old message can be among it.

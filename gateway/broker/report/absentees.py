@@ -1,0 +1,22 @@
+"""The publishers that a planned stop has disconnected, and that do not return after the start.
+
+Such a device has frozen before the stop, or has died during it. Its interruption begins with its last packet.
+"""
+
+from gateway.broker.report.ledger import Ledger
+from gateway.broker.report.stops import RETURN_MS
+
+
+def follow(ledger: Ledger, running_ms: int) -> None:
+    """Forget those that are back, under any client id. Once a return is overdue, open the others' interruptions."""
+    state, outcomes = ledger.state, ledger.port.state
+    if not state.left_at_stop:
+        return
+    heard = {tally.name for tally in outcomes.traffic.tallies.values() if tally.last}
+    for client_id, (topics, since) in list(state.left_at_stop.items()):
+        if ledger.port.is_connected(client_id) or not heard.isdisjoint(topics):
+            state.end_wait(client_id)
+        elif running_ms > RETURN_MS:
+            state.end_wait(client_id)
+            outcomes.cut_off.setdefault(client_id, (topics, since))
+            ledger.store_soon()
