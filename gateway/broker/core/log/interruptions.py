@@ -25,7 +25,8 @@ def disconnected(core: Core, connection: Connection, session: Session, clean: bo
     outcomes = core.outcomes
     if not outcomes.on or clean or connection.nodes or not _can_be_cut_off(connection):
         return
-    topics = sources_of(core, connection)
+    # A Sparkplug node has interruptions of its own, also while it sends without a birth.
+    topics = [source for source in sources_of(core, connection) if not source.startswith("spBv1.0/")]
     since = int(connection.last_packet_at + core.arrivals.offset_ms)
     if core.stopping:
         if topics and _is_awaited(connection) and not connection.is_input and len(outcomes.left_at_stop) < CUT_OFF_MAX:

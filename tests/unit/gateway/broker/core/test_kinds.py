@@ -35,6 +35,8 @@ KIND_TESTS = {
 }
 FEATURE_USERS = {
     "client/declared.py": "leaves the queues of collectors behind an engine as they are",
+    "client/mapped_nodes.py": "keeps a mapped node from a receiver of its plain values",
+    "log/interruptions.py": "tells the report of the publishers that are cut off",
     "inbound/publish.py": "leaves the ties of Sparkplug to its ingest",
     "log/quota_shares.py": "leaves superseded births out of their share",
     "log/shared_commits.py": "shares no commits while an engine is on",
@@ -85,7 +87,7 @@ def test_each_test_of_a_kind_in_a_general_module_has_a_reason():
 
 def test_each_general_module_that_uses_the_state_of_a_feature_has_a_reason():
     assert set(matching_lines(FEATURE_STATE)) == set(FEATURE_USERS)
-    assert len(FEATURE_USERS) <= 28
+    assert len(FEATURE_USERS) <= 30
 
 
 @pytest.mark.parametrize(

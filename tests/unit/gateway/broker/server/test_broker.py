@@ -50,7 +50,7 @@ class Gateway(VirtualGateway):
         """None while it runs."""
         return self._serving.result() if self._serving.done() else None
 
-    def _stop(self):
+    def stop(self):
         if "INFO stopping" not in self.log.getvalue():  # a second signal would end the process of the tests
             self._terminate()
         self.machine.loop.run_until_complete(self._serving)
