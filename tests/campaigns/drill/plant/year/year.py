@@ -171,11 +171,11 @@ class Year:
         board.boot(behind_s=(board.true_ms() - self._cut_at) // 1000 + self._chance.randrange(120))
         works.run(1000)
         is_late = self.seen["the power fails"] == 1 or self._chance.random() < 0.5
-        works.run(times=12 if is_late else 1)
+        works.run(times=11 if is_late else 1)
         works.say("the clock is set late" if is_late else "the clock is set in time")
         board.synchronise()
         board.wait(2)
-        works.run(5 * MINUTE_MS)
+        works.run(times=5)
 
 
 @final
