@@ -54,6 +54,7 @@ OF_ANSWERS: dict[str, str] = {
     r".* \| \.json\.change\.differences\S*\.(gzip|catch_up|max_inflight|queue_qos0): ": _NOW_DEFAULTS,
     r".* \| \.json\S*\.grow_window: ": "`grow_window`",
     r"setup: collector add .* \| \.json\.raised: ": "lacks `raised`",
+    r"setup: mapping add .* \| \.stderr: ": "no longer gets the mapped node too",  # so there is no warning of it
     # The silent machine's end is one more message for the output.
     rf"(faults|changed): status \| \.json\.(inflight|counters\.({_PACKET_COUNTS})): ": _END_ROW,
     rf"(faults|changed): .* \| \S*plantdb\S*\.({_DELIVERY_COUNTS}): ": _END_ROW,
