@@ -46,7 +46,7 @@ user add press --role device --password-file password
 source add press --topic plant/press/# --silence 2m
 source add robot --node plant/robot
 POST /sources {"name": "meter", "topic": "plant/meter/SN1"}
-output add influxdb plantdb http://127.0.0.1:{closed} --database plant -t plant/# -t spBv1.0/# -t spBv1.0/mapped/+/line/#
+output add influxdb plantdb http://127.0.0.1:{closed} --database plant -t plant/# -t spBv1.0/# -t spBv1.0/+/+/line/#
 collector add other historian --topic plant/# --host 127.0.0.1
 uplink add central mqtt://127.0.0.1:{closed} --out plant/press/#
 mapping add presses -t plant/press/+ --group mapped --node line
@@ -116,7 +116,7 @@ POST /sources/ignore {"name": "shelly-1"}
 POST /sources/set {"name": "meter", "silence": "10m"}
 output pause plantdb
 POST /outputs/resume {"name": "plantdb"}
-output set plantdb -t plant/# -t spBv1.0/# -t spBv1.0/mapped/+/line/# -t spare/#
+output set plantdb -t plant/# -t spBv1.0/# -t spBv1.0/+/+/line/# -t spare/#
 collector set historian --topic plant/press/#
 uplink pause central
 mapping remove presses
