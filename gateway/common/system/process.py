@@ -17,9 +17,9 @@ SWITCH_INTERVAL_S: Final = 0.001
 GC_THRESHOLDS: Final = (50_000, 20, 50)  # messages die by reference count; cycles are rare
 DESCRIPTORS: Final = 65_536  # initial size of the descriptor table, 8 bytes each
 # By default glibc frees each iteration's buffers to the kernel and faults them in again, halving the fan-out rate.
-# Larger blocks use mmap, because a small block above them would pin them in the heap. That includes the buffer of
-# 256 KiB that the event loop has for each TLS connection, and of which it touches only a few pages.
-HEAP_BLOCK_BYTES: Final = 200 << 10
+# Larger blocks use mmap, because a small block above them would pin them in the heap. The limit lies above the
+# 256 KiB that the event loop allocates for each TLS read, which would otherwise cost three system calls.
+HEAP_BLOCK_BYTES: Final = 512 << 10
 KEPT_BYTES: Final = 16 << 20
 _BLOCK_BYTES_MAX: Final = 32 << 20  # glibc accepts no more
 _KEPT_BLOCKS: Final = 4
