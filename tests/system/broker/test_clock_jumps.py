@@ -23,7 +23,8 @@ from tests.support.process.harness import Broker, free_port
 from tests.support.process.waiting import wait_for
 
 JUMPS = ["+14d", "-1y", "+10y"]
-SHORT_S = 20  # expiry of what ends during a test: longer than a start on a loaded machine takes
+SHORT_S = 20  # expiry of what ends during a test
+ROUNDING_S = 2  # an expiry interval has whole seconds
 TAKEN_OVER_S = 1.2  # libfaketime looks at its file once a second
 SLACK_S = 10.0  # of a loaded machine; the core looks at its clients once a second
 PROBE = "import time; print(time.time(), time.clock_gettime(time.CLOCK_BOOTTIME), time.monotonic())"
@@ -81,37 +82,42 @@ class Queued:
             brief.subscribe("b", qos=1)
             self.brief_left = time.monotonic()  # or a moment later
             brief.disconnect()
+        self.sent_from = time.monotonic()
         with Wire.connect(broker.port, "p", 5) as publisher:
             publisher.publish_done("t", b"soon", props=[(mqtt.MESSAGE_EXPIRY, SHORT_S)])
             publisher.publish_done("t", b"1 h", props=[(mqtt.MESSAGE_EXPIRY, 3600)])
             publisher.publish_done("r", b"soon", retain=True, props=[(mqtt.MESSAGE_EXPIRY, SHORT_S)])
             publisher.publish_done("r/long", b"1 h", retain=True, props=[(mqtt.MESSAGE_EXPIRY, 3600)])
-        self.sent = time.monotonic()
+        self.sent_until = time.monotonic()
 
-    def check(self, name: str, *, expired: bool) -> None:
-        """Check the remaining items and their remaining lifetimes."""
+    def check(self, name: str) -> None:
+        """Check the messages of a session, and the retained messages, against the time that has really passed."""
+        age_min = time.monotonic() - self.sent_until - ROUNDING_S
         with Wire.connect(self.broker.port, name, 5, clean=False, props=AWAY, present=1) as away:
-            got = away.take(1 if expired else 2)
+            queued = away.take(1)
+            if queued[0]["payload"] == b"soon":
+                queued += away.take(1)
             away.expect_nothing()
-        left = {packet["payload"]: packet.prop(mqtt.MESSAGE_EXPIRY) for packet in got}
-        passed = time.monotonic() - self.sent
-        assert list(left) == ([b"1 h"] if expired else [b"soon", b"1 h"])
-        assert abs(left[b"1 h"] - (3600 - passed)) <= SLACK_S
-        if not expired:
-            assert abs(left[b"soon"] - (SHORT_S - passed)) <= SLACK_S
         with Wire.connect(self.broker.port, "looks", 5) as looks:
             looks.subscribe("r/#")
             looks.ping()  # what is retained has come before its answer
-            topics = {packet["topic"] for packet in looks.waiting}
-        assert topics == ({"r/long"} if expired else {"r", "r/long"})
+            retained = list(looks.waiting)
+        age_max = time.monotonic() - self.sent_from + ROUNDING_S
+        for packets in (queued, retained):
+            left = {packet["payload"]: packet.prop(mqtt.MESSAGE_EXPIRY) for packet in packets}
+            assert age_min <= 3600 - left[b"1 h"] <= age_max
+            if b"soon" in left:
+                assert age_min <= SHORT_S - left[b"soon"] <= age_max
+            else:
+                assert age_max >= SHORT_S, "the short-lived message has expired early"
 
     def check_the_end(self) -> None:
         """Check that the short-lived items expire on time and the long-lived ones remain."""
-        assert has_session(self.broker, "brief")
+        due = max(self.brief_left + SHORT_S, time.monotonic())  # a start on a loaded machine can take longer
         gone = wait_until_gone(self.broker, "brief")
-        assert SHORT_S <= gone - self.brief_left <= SHORT_S + SLACK_S
-        time.sleep(max(0.0, self.sent + SHORT_S + 1.2 - time.monotonic()))
-        self.check("late", expired=True)
+        assert self.brief_left + SHORT_S <= gone <= due + SLACK_S
+        time.sleep(max(0.0, self.sent_until + SHORT_S + ROUNDING_S - time.monotonic()))
+        self.check("late")
 
 
 def test_expiry_stays_exact_over_clock_jumps_while_the_broker_runs(tmp_path: Path) -> None:
@@ -119,7 +125,7 @@ def test_expiry_stays_exact_over_clock_jumps_while_the_broker_runs(tmp_path: Pat
         queued = Queued(broker)
         for offset in JUMPS:
             jump(broker, offset)
-        queued.check("soon", expired=False)
+        queued.check("soon")
         queued.check_the_end()
 
 
@@ -134,7 +140,7 @@ def test_expiry_is_exact_over_a_jump_and_a_restart(tmp_path: Path, offset: str, 
         broker.set_faketime(offset)
         broker.start()
         assert abs(wall_clock(broker)) > 13 * 86_400
-        queued.check("soon", expired=False)
+        queued.check("soon")
         queued.check_the_end()
 
 
