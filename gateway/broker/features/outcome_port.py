@@ -57,6 +57,9 @@ class OutcomePort:
         """Return the UTC ms up to which each connected device is known to have been alive. ``now`` is monotonic."""
         return self._core.utc_at(interruptions.heard_until(self._core, now))
 
+    def connected_publishers(self) -> dict[str, list[str]]:
+        return interruptions.connected_publishers(self._core)
+
     def is_connected(self, client_id: str) -> bool:
         session = self._core.sessions.get(client_id)
         return session is not None and session.connection is not None

@@ -1,6 +1,7 @@
-"""The publishers that a planned stop has disconnected, and that do not return after the start.
+"""The publishers that a stop or a crash has disconnected, and that do not return after the start.
 
-Such a device has frozen before the stop, or has died during it. Its interruption begins with its last packet.
+Such a device has frozen before the stop, or has died during it. Its interruption begins with its last packet. After
+a crash, it begins with the last save.
 """
 
 from gateway.broker.report.ledger import Ledger

@@ -72,6 +72,7 @@ class LedgerWriter:
         self._outcomes.at_risk.pop(ALL, None)  # this save has the drops before any queue
         self._outcomes.sources = set()
         ledger.destinations.check_ended(collected_at)
+        ledger.state.connected = port.connected_publishers()
         self._fold(self._take_pending())
         ledger.archive.changes |= ledger.traffic.save(
             ledger.now(), port.offset_ms(), port.quota_bytes(), KEEP_MS, port.is_stopping()

@@ -42,6 +42,7 @@ def recover(ledger: Ledger, clock: ClockSteps, previous: Previous, era: str) -> 
     ledger.marks.resume(witness, alive)
     recorded_to = min(alive, utc)
     state.note_inputs_stopped(recorded_to)
+    state.await_return({client_id: (topics, recorded_to) for client_id, topics in state.connected.items()})
     state.settle_downtimes(ledger.pending, DOWNTIMES_MAX if same_boot else 0)
     stops.settle(state, ledger.pending, stops.STOPS_MAX - 1 if same_boot else 0)
     cut_off = state.take_stopped_sources()

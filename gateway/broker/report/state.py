@@ -28,6 +28,17 @@ from gateway.common.system.clock import KEY_WALL_MS
 
 STATE_KEY: Final = PREFIX + "state"
 INTERRUPTIONS_KEY: Final = PREFIX + "interruptions"  # the open ones, which change less often
+_OF_INTERRUPTIONS: Final = (
+    "offline",
+    "cut_off",
+    "left_at_stop",
+    "connected",
+    "lapses",
+    "clock_errors",
+    "rejections",
+    "stopped_sources",
+    "stops",
+)
 DESTINATION_PREFIX: Final = PREFIX + "destination "
 WRITEBACK_MS: Final = 300_000  # that a power cut can lose if commits are not synced
 NEVER: Final = 10**15  # a UTC time after all others
@@ -174,8 +185,8 @@ class Stop(NamedTuple):
 class State:
     """Times are in UTC ms, and destinations are given by their ids.
 
-    The fields up to ``backdated``, and ``cut_off``, are copies that ``LedgerWriter`` takes for each save. All others
-    change only through the methods here.
+    The fields up to ``backdated``, ``cut_off`` and ``connected`` are copies that ``LedgerWriter`` takes for each save.
+    All others change only through the methods here.
     """
 
     rows: list[tuple[int, int, int]] = field(default_factory=list)  # the number, first and last time of each
@@ -192,6 +203,7 @@ class State:
     # Publishers that have lost their connection, by client id: their topics, and since when.
     cut_off: dict[str, tuple[list[str], int]] = field(default_factory=dict)
     left_at_stop: dict[str, tuple[list[str], int]] = field(default_factory=dict)  # likewise; they may yet return
+    connected: dict[str, list[str]] = field(default_factory=dict)  # the publishers' topics, for the start after a crash
     lapses: list[tuple[str, str, int]] = field(default_factory=list)  # of declared sources: filter, cause and start
     resuming: list[str] = field(default_factory=list)  # the topics of the inputs that account for their own downtime
     awaited: dict[str, int] = field(default_factory=dict)  # collectors' client ids that have had no session: since when
@@ -331,6 +343,7 @@ class State:
     def step(self, step: RecordedStep, offset_ms: int) -> None:
         """Move the times that the stepped clock has given. ``offset_ms`` is the clock's new offset."""
         self.lapses = [(source, cause, step.time(at)) for source, cause, at in self.lapses]
+        self.left_at_stop = {name: (topics, step.time(at)) for name, (topics, at) in self.left_at_stop.items()}
         # A downtime has ended by this clock, but may have begun by that of an earlier boot.
         self.downtimes = [
             (first + step.ms if same_clock else first, last + step.ms, same_clock)
@@ -390,8 +403,7 @@ def pack(destination: Destination) -> bytes:
 
 def state_rows(state: State) -> dict[str, bytes]:
     values = dict(vars(state))
-    names = ("offline", "cut_off", "left_at_stop", "lapses", "clock_errors", "rejections", "stopped_sources", "stops")
-    interruptions = {name: values.pop(name) for name in names}
+    interruptions = {name: values.pop(name) for name in _OF_INTERRUPTIONS}
     return {STATE_KEY: zlib.compress(_json(values), 3), INTERRUPTIONS_KEY: zlib.compress(_json(interruptions), 3)}
 
 

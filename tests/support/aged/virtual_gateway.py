@@ -4,6 +4,7 @@ import contextlib
 import io
 import json
 import shlex
+import shutil
 import signal
 import sys
 import time
@@ -104,6 +105,14 @@ class VirtualGateway(contextlib.ExitStack):
         """Return a UTC time that is later than all earlier arrivals, and earlier than all later ones."""
         time.sleep(4)
         return self.machine.utc_ms - 2000
+
+
+def put_back(copy, data):
+    """Overwrite the files in place, because the gateway takes another database file for a restore."""
+    for path in list(data.rglob("*")):
+        if path.is_file() and not (copy / path.relative_to(data)).exists():
+            path.unlink()
+    shutil.copytree(copy, data, dirs_exist_ok=True)
 
 
 class Collector:

@@ -1,12 +1,13 @@
 """A device that dies without a DISCONNECT: its interruption, and up to when a database is complete meanwhile."""
 
 import re
+import shutil
 import time
 
 import pytest
 
 from gateway.connectors.outputs.points import column_of
-from tests.support.aged.virtual_gateway import VirtualGateway
+from tests.support.aged.virtual_gateway import VirtualGateway, put_back
 from tests.support.aged.virtual_outputs import virtual_outputs
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.peers.memory_output import Database
@@ -144,6 +145,36 @@ def test_only_a_device_that_does_not_return_after_a_restart_is_interrupted(gatew
         assert gateway.machine.utc_ms - complete_until(database) < 15_000
         sending(restarted, client_id, ["hall/press"])
         assert interrupted(restarted) == set()
+
+
+@pytest.mark.parametrize("client_id", ["press", ""])
+def test_only_a_device_that_does_not_return_after_a_crash_is_interrupted(gateway, database, client_id):
+    sending(gateway, client_id, ["hall/press"], keep_alive=120)
+    sending(gateway, client_id and "oven", ["hall/oven"], keep_alive=120)
+    laptop = sending(gateway, "laptop", ["hall/test"], keep_alive=120)
+    time.sleep(70)
+    laptop.send(mqtt.disconnect(4))
+    time.sleep(70)
+    crashed_at = gateway.machine.utc_ms
+    with started_after_a_crash(gateway) as restarted:
+        sending(restarted, client_id and "oven", ["hall/oven"])
+        time.sleep(100)
+        assert complete_until(database) <= crashed_at
+        time.sleep(60)
+        lost = [row for row in restarted.json("report")["interruptions"] if row["cause"] == "connection"]
+        assert [(row["source"], row["ongoing"]) for row in lost] == [("hall/press", True)]
+        assert crashed_at - 70_000 < lost[0]["from"] <= crashed_at
+        assert [gap.topic for gap in gaps_in(database) if gap.cause == "connection"][-1] == "hall/press"
+        sending(restarted, client_id, ["hall/press"])
+        assert interrupted(restarted) == set()
+
+
+def started_after_a_crash(gateway):
+    data, at_crash = gateway.folder / "data", gateway.folder / "at_crash"
+    shutil.copytree(data, at_crash, ignore=shutil.ignore_patterns("*.sock"))
+    gateway.stop()
+    put_back(at_crash, data)
+    return VirtualGateway(gateway.folder, beside=gateway)
 
 
 def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):

@@ -3,7 +3,6 @@
 import contextlib
 import json
 import re
-import shutil
 import time
 
 import pytest
@@ -11,7 +10,7 @@ import pytest
 from gateway.common.auth.passwords import Passwords, generate
 from tests.support.aged import life
 from tests.support.aged.fixtures import only_new
-from tests.support.aged.virtual_gateway import Collector, VirtualGateway
+from tests.support.aged.virtual_gateway import Collector, VirtualGateway, put_back
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.sparkplug import spb_bytes as spb
 from tests.system.aged.history_rig import as_after_a_crash
@@ -216,14 +215,6 @@ def send_an_oversized_image(plant):
     assert plant.blamed(since) == [["camera"]]
     assert plant.gateway.json(f"report --since {since} --source oven")["gaps"] == []
     plant.accept_the_loss()
-
-
-def put_back(copy, data):
-    """Overwrite the files in place, because the gateway takes another database file for a restore."""
-    for path in list(data.rglob("*")):
-        if path.is_file() and not (copy / path.relative_to(data)).exists():
-            path.unlink()
-    shutil.copytree(copy, data, dirs_exist_ok=True)
 
 
 @only_new

@@ -25,16 +25,41 @@ def disconnected(core: Core, connection: Connection, session: Session, clean: bo
     outcomes = core.outcomes
     if not outcomes.on or clean or connection.nodes or not _can_be_cut_off(connection):
         return
-    # A Sparkplug node has interruptions of its own, also while it sends without a birth.
-    topics = [source for source in sources_of(core, connection) if not source.startswith("spBv1.0/")]
     since = int(connection.last_packet_at + core.arrivals.offset_ms)
     if core.stopping:
-        if topics and _is_awaited(connection) and not connection.is_input and len(outcomes.left_at_stop) < CUT_OFF_MAX:
-            outcomes.left_at_stop[session.client_id] = (at_most(topics, FEW_NAMES), since)
-    elif topics and session.client_id not in outcomes.cut_off:
+        topics = _sources_after_restart(connection)
+        if topics and len(outcomes.left_at_stop) < CUT_OFF_MAX:
+            outcomes.left_at_stop[session.client_id] = (topics, since)
+        return
+    topics = _plain(sources_of(core, connection))
+    if topics and session.client_id not in outcomes.cut_off:
         if len(outcomes.cut_off) >= CUT_OFF_MAX:
             _end(core, next(iter(outcomes.cut_off)), core.checked_at)
         outcomes.cut_off[session.client_id] = (topics, since)
+
+
+def connected_publishers(core: Core) -> dict[str, list[str]]:
+    """Return the sources that must return after a crash, by client id."""
+    found: dict[str, list[str]] = {}
+    for client_id, session in core.sessions.items():
+        topics = [] if session.connection is None else _sources_after_restart(session.connection)
+        if topics:
+            found[client_id] = topics
+            if len(found) >= CUT_OFF_MAX:
+                break
+    return found
+
+
+def _sources_after_restart(connection: Connection) -> list[str]:
+    """Return the sources for which a connection's client is expected back."""
+    if connection.nodes or connection.is_input or not _can_be_cut_off(connection) or not _is_awaited(connection):
+        return []
+    return at_most(_plain(list(_all_sources(connection))), FEW_NAMES)
+
+
+def _plain(sources: list[str]) -> list[str]:
+    """A Sparkplug node has interruptions of its own, also while it sends without a birth."""
+    return [source for source in sources if not source.startswith("spBv1.0/")]
 
 
 def _can_be_cut_off(connection: Connection) -> bool:
