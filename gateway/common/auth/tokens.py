@@ -146,17 +146,17 @@ class Tokens:
                 raise TokenError(f'{self.path}: no token "{name}"')
             self._remove(lines, {name})
 
-    def revoke_made_by(self, user: str) -> list[str]:
-        """Revoke the tokens that a user has made, and return their names. Raises TokenError."""
-        if not self._made_by(user):
+    def revoke_all_of(self, user: str) -> list[str]:
+        """Revoke a user's logins, and the tokens that the user has made. Return the latter. Raises TokenError."""
+        if not self._of_user(user):
             return []
         with self._changing() as lines:
-            names = self._made_by(user)
-            self._remove(lines, set(names))
-        return names
+            holders = self._of_user(user)
+            self._remove(lines, {holder.name for holder in holders})
+        return [holder.name for holder in holders if holder.role != LOGIN]
 
-    def _made_by(self, user: str) -> list[str]:
-        return [holder.name for holder in self._hashes if user and holder.maker == user]
+    def _of_user(self, user: str) -> list[Holder]:
+        return [holder for holder in self._hashes if user and user in (holder.user, holder.maker)]
 
     def _remove(self, lines: list[str], names: set[str]) -> None:
         """Delete the lines of these tokens, and every line of a maker whose token is gone."""

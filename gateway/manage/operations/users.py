@@ -320,7 +320,7 @@ def _revoke_credentials(gateway: Gateway, user: str) -> None:
 
     if certificates.count_valid(gateway, user):
         certificates.revoke.function(gateway, user)
-    if names := Tokens(gateway.data_dir / TOKENS).revoke_made_by(user):
+    if names := Tokens(gateway.data_dir / TOKENS).revoke_all_of(user):
         gateway.warn(f"revoked the API tokens that {user} has made: {first_few(names, _TOKENS_NAMED_MAX)}")
 
 

@@ -149,8 +149,16 @@ def test_maker_is_a_comment_that_goes_with_its_token(tmp_path: Path) -> None:
     tokens = Tokens(tmp_path / "tokens")
     made = {name: tokens.make(name, OPERATOR, maker) for name, maker in (("a", "ann"), ("b", "bob"), ("c", ""))}
     assert [line.count(":") for line in tokens.path.read_text().splitlines() if line[0] != "#"] == [2, 2, 2]
-    assert (tokens.revoke_made_by("ann"), tokens.revoke_made_by(""), tokens.damage) == (["a"], [], [])
+    assert (tokens.revoke_all_of("ann"), tokens.revoke_all_of(""), tokens.damage) == (["a"], [], [])
     assert [(holder.name, holder.maker) for holder in tokens.holders()] == [("b", "bob"), ("c", "")]
     assert tokens.holder(made["a"]) is None
     tokens.revoke("b")
     assert "#" not in tokens.path.read_text()
+
+
+def test_logins_go_with_their_user(tmp_path: Path) -> None:
+    tokens = Tokens(tmp_path / "tokens")
+    for user in ("ann", "bob"):
+        tokens.make_login(user, "mark")
+    assert tokens.revoke_all_of("ann") == []
+    assert [holder.user for holder in tokens.holders()] == ["bob"]
