@@ -14,7 +14,6 @@ from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.destinations import DECODED_ID, HOST_STREAM_ID, MAPPING_ID
 from gateway.common.base.topics import overlap
 from gateway.common.settings.groups.collector import host_topics
-from gateway.common.settings.groups.mapping import LEVEL
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import FilterIndex
@@ -84,8 +83,7 @@ class Coverage:
         for own in read.get(MAPPING_ID, ()):
             mapped.setdefault(own.filter, []).append((own.first, own.last or NEVER))
         for row in settings.mapping:
-            # An id with a placeholder for a topic level, such as {2}, can be anything.
-            group, node, device = ("+" if LEVEL.search(id) else id for id in (row.group, row.node, row.device))
+            group, node, device = row.id_filters
             of_node, of_device = _data_filters(group, node, device)
             collected = set(self._spans(of_device if device else of_node, False))
             for first, last in _common(collected, mapped.get(row.topic, [ALWAYS])):

@@ -322,8 +322,8 @@ class Recorder:
 
     def client_replaced(self, client_id: str, at: int) -> None:
         """End the interruption of a publisher that has returned under another client id."""
-        topics, since = self._port.state.cut_off.pop(client_id)
-        self._port.state.returned.append((topics, since, at))
+        topics, _since = self._port.state.cut_off[client_id]
+        self.topics_replaced(client_id, topics, at)
 
     def topics_replaced(self, client_id: str, replaced: list[str], at: int) -> None:
         """End the interruption of some topics of a publisher, since another device now sends in their place."""

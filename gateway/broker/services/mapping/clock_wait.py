@@ -15,7 +15,7 @@ from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.services.base import Context
 from gateway.common.base.destinations import ENGINE, MAPPING_ID, SERVICE, kind_of
 from gateway.common.base.topics import overlap
-from gateway.common.settings.groups.mapping import LEVEL, MappingRow
+from gateway.common.settings.groups.mapping import MappingRow
 from sparkplug.topic import NAMESPACE
 
 CHECK_MS: Final = 200  # between two searches for receivers during the wait
@@ -80,6 +80,6 @@ class ClockWait:
 
 
 def _output_filters(row: MappingRow) -> Iterator[str]:
-    group, node = ("+" if LEVEL.search(template) else template for template in (row.group, row.node))
+    group, node, _device = row.id_filters
     for kind in ("NBIRTH", "NDATA", "NDEATH", "DBIRTH", "DDATA", "DDEATH"):
         yield f"{NAMESPACE}/{group}/{kind}/{node}/#"
