@@ -88,6 +88,12 @@ def test_dead_hub_interrupts_all_of_its_topics_and_no_other(gateway, monkeypatch
     assert interrupted(gateway) == set(SENSORS)
 
 
+def test_topics_of_past_orders_are_not_interrupted_again_and_again(gateway):
+    for order in range(3):
+        sending(gateway, "camera", [f"camera/order{order}"]).close()
+        assert interrupted(gateway) == {f"camera/order{order}"}
+
+
 def test_device_without_a_client_id_is_interrupted_until_it_returns(gateway):
     for _ in range(5):
         press = sending(gateway, "", ["hall/press"])

@@ -68,9 +68,9 @@ def _can_be_cut_off(connection: Connection) -> bool:
 
 
 def reconnected(core: Core, connection: Connection, client_id: str, now: i64) -> None:
-    """End a publisher's interruption. It keeps its sources, since it may die again before it has sent for them."""
+    """End a publisher's interruption. It inherits its sources, since it may die again before it has sent for them."""
     if client_id in core.outcomes.cut_off:
-        connection.earlier_sources = _end(core, client_id, now)
+        connection.inherited_sources = _end(core, client_id, now)
 
 
 def _end(core: Core, client_id: str, now: i64) -> list[str]:
@@ -101,7 +101,7 @@ def _is_device(connection: Connection) -> bool:
         return True
     if connection.is_input or not _can_be_cut_off(connection):  # an input tells of its own interruptions
         return False
-    if connection.earlier_sources or connection.uncached_sources:
+    if connection.inherited_sources or connection.uncached_sources:
         return True
     return any(_source_of(route) != "" for route in connection.routes.values())
 
@@ -126,9 +126,9 @@ def keep_cached_sources(core: Core) -> None:
     room = _room(core)
     for connection in core.connections:
         if connection.routes:
-            room += len(connection.earlier_sources)
-            connection.earlier_sources = _fitted(_all_sources(connection), room)
-            room -= len(connection.earlier_sources)
+            room += len(connection.uncached_sources)
+            connection.uncached_sources = _fitted(_own_sources(connection), room)
+            room -= len(connection.uncached_sources)
 
 
 def _source_of(route: Route) -> str:
@@ -136,8 +136,13 @@ def _source_of(route: Route) -> str:
 
 
 def _all_sources(connection: Connection) -> set[str]:
+    """A device with a new topic keeps no inherited ones, or else it would collect the topics of all its past orders."""
+    own, inherited = _own_sources(connection), set(connection.inherited_sources)
+    return inherited if own <= inherited else own
+
+
+def _own_sources(connection: Connection) -> set[str]:
     names = {_source_of(route) for route in connection.routes.values()}
-    names.update(connection.earlier_sources)
     names.update(connection.uncached_sources)
     names.discard("")
     return names
@@ -145,7 +150,8 @@ def _all_sources(connection: Connection) -> set[str]:
 
 def _room(core: Core) -> int:
     cut_off = sum([len(topics) for topics, _since in core.outcomes.cut_off.values()])
-    return ALL_NAMES_MAX - cut_off - sum([len(connection.earlier_sources) for connection in core.connections])
+    connected = sum([len(one.inherited_sources) + len(one.uncached_sources) for one in core.connections])
+    return ALL_NAMES_MAX - cut_off - connected
 
 
 def _fitted(names: set[str], room: int) -> list[str]:

@@ -260,9 +260,9 @@ class Connection(BaseConnection):
         self.policy = UNASSIGNED  # the session's; an outbound connection has it from the start
         self.client_record: ClientHistory | None = None  # set at admission
         self.routes: dict[bytes, Route] = {}
-        # What it has published for beyond those routes; see log/interruptions.py.
-        self.earlier_sources: list[str] = []
-        self.uncached_sources: list[str] = []
+        # The sources beyond those routes; see log/interruptions.py.
+        self.uncached_sources: list[str] = []  # that it has published for
+        self.inherited_sources: list[str] = []  # of the client's lost connection
         self.publishing: Publishing | None = None  # from its first message of QoS 1 or 2
         self.has_ignored_publish: bool = False  # during a stop; later ones must not overtake it
         self.is_encrypted: bool = False
