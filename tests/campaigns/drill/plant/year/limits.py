@@ -57,8 +57,11 @@ LIMITS: Final = (
 # The gateway calculates with these or cuts lists at them, or a year with restarts seldom reaches them.
 UNCOUNTED: Final = {
     "broker.core.model.arrival_clock.ENTRIES_MAX": 2,
+    "broker.core.model.recent_publishes.BYTES_MAX": 8000,
+    "broker.core.model.recent_publishes.CLIENTS_MAX": 16,
     "broker.core.model.sparkplug_nodes.NODES_MAX": 10,
     "broker.core.routing.route_cache.CACHE_BYTES_MAX": 12_000,
+    "broker.server.load_watch.DAY_MINUTES": 120,
     "broker.services.machine_watch.clients.IDS_MAX": 32,
     "broker.services.machine_watch.known_topics.RETIRED_MAX": 3,
     "broker.services.alarms.value_marks.SAVED_MAX": 100,
@@ -78,6 +81,7 @@ UNCOUNTED: Final = {
     "values.samples.SAMPLE_BYTES_MAX": 2048,
     "values.ties.undecided.REMEMBERED_MAX": 40,
     "values.ties.undecided.SERIES_MAX": 100,
+    "values.watch.topics.BYTES_MAX": 60_000,
     "common.util.log.RECENT_LINES": 50,
 }
 

@@ -17,7 +17,7 @@ _REBIRTH: Final = spb.chunk(1, b"Node Control/Rebirth") + spb.number(4, 11) + sp
 
 
 class Tagged(Device):
-    tags: tuple[str, ...] = ("force", "speed", "count")
+    tags: tuple[str, ...] = ("force", "speed", "torque")  # no counter, since each birth has the value 0
 
     def replace_tag(self, name: str) -> None:
         """The other tags move up, and so get other aliases."""
