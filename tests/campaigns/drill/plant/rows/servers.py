@@ -1,5 +1,6 @@
 """Servers in the plant's network, which answer while it is polled."""
 
+import gzip
 import json
 import socket
 from functools import partial
@@ -72,6 +73,8 @@ class HttpServer(Server):
         headers = {name.lower(): value for name, _, value in lines}
         if not separator or len(body) < int(headers.get("content-length", 0)):
             return None
+        if headers.get("content-encoding") == "gzip":
+            body = gzip.decompress(body)
         if (result := self.post(headers, body)) is None:
             return b""
         status, error = result
