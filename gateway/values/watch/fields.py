@@ -73,17 +73,17 @@ def _mark_regular(memory: Memory, view: View) -> None:
 
 
 def _count_repeats(memory: Memory, view: View) -> None:
-    """Making the values of a plan costs time, so a long run is compared ever more rarely."""
-    run = memory.run
+    """A comparison costs time, so a long run is compared ever more rarely."""
+    run, texts = memory.run, view.texts()
     follows_compared = run.messages > run.compared_from
-    for value in view.values():
-        series = memory.series.get(value.name)
+    for position, name in enumerate(view.names()):
+        series = memory.series.get(name)
         if series is not None:
-            checksum = hash(str(value.value))
+            checksum = hash(texts[position])
             if follows_compared and checksum == series.last_checksum:
                 series.repeats = min(series.repeats + 1, _REPEATS_MIN)
-                if series.is_regular and isinstance(value.value, int | float):  # a text may only name the device
-                    run.still_repeats = True
+                if series.is_regular and not run.still_repeats:  # a text may only name the device
+                    run.still_repeats = isinstance(view.values()[position].value, int | float)
             series.last_checksum = checksum
     if run.messages >= run.compared_from + _COMPARED:
         run.compared_from *= 4

@@ -43,6 +43,13 @@ class View:
             return [slot.name for slot in reading.plan.slots]
         return [value.name for value in self.notable]
 
+    def texts(self) -> list[str]:
+        """Return the reading of each of the ``names`` as text."""
+        reading = self.reading
+        if isinstance(reading, Match):
+            return [reading.text_of(slot) for slot in reading.plan.slots]
+        return [str(value.value) for value in self.notable]
+
     def shape(self) -> int:
         """Return a number that is equal for messages with the same names."""
         reading = self.reading
