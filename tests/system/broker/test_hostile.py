@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.broker.server.heap import RELEASE_MS
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker
@@ -28,7 +29,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 
 def wait_until_below(broker: Broker, most: int) -> int:
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + RELEASE_MS / 1000 + 30
     while broker.rss_bytes() > most and time.monotonic() < deadline:
         time.sleep(0.1)
     return broker.rss_bytes()
