@@ -329,7 +329,7 @@ def test_deleted_files_and_a_damaged_manifest_are_noticed_without_a_reader(gatew
 
 def test_resend_still_reports_the_damage_that_it_met_before_a_restart(gateway_folder):
     with VirtualGateway(gateway_folder) as gateway:
-        archive = narrow_archive(gateway)
+        archive, first_sent = narrow_archive(gateway), gateway.machine.utc_ms
         send_counts(gateway, [0])
         assert exported(gateway) == [0]
         (path,) = gateway.folder.glob("data/history/*.fbh")
@@ -337,12 +337,14 @@ def test_resend_still_reports_the_damage_that_it_met_before_a_restart(gateway_fo
         send_counts(gateway, range(1, 200))
         archive.delay_s = 2
         started = gateway.ask("resend", destination=ARCHIVE, since="0")
-        time.sleep(3)
-    with VirtualGateway(gateway_folder, gateway.machine.utc_ms) as gateway:
+        time.sleep(7.5)
+        restart = as_after_a_crash(gateway, gateway_folder / "crashed")  # a stop would let so short a resend finish
+    with VirtualGateway(gateway_folder / "crashed", restart) as gateway:
         gateway.collector(ARCHIVE, *TOPICS)
         time.sleep(10)
         result = gateway.ask("resend_progress", id=started["id"])
-        assert (result["done"], len(result["not_stored"])) == (True, 1)
+        damaged, _of_crash = result["not_stored"]
+        assert result["done"] and damaged["from"] <= first_sent <= damaged["to"]
 
 
 def test_burst_gets_its_index_of_own_times_later_even_after_a_restart(gateway_folder, monkeypatch):
