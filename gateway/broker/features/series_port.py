@@ -11,7 +11,7 @@ from gateway.broker.core.model.session import Route
 from gateway.broker.core.routing import fanout
 from gateway.broker.core.routing.history_intake import note_unqueued
 from gateway.broker.core.routing.route_cache import route_of
-from gateway.broker.core.sparkplug.lives import current_births
+from gateway.broker.core.sparkplug.lives import current_births, death_of
 from gateway.broker.features.conversion.array_elements import Vanished
 from gateway.broker.features.conversion.receivers import leads_to_gateway, receiver_of_own_rows
 from gateway.broker.features.conversion.state import conversion_of
@@ -76,7 +76,8 @@ class SeriesPort:
                 utc_ms = away_since(node.key)
                 lead_ms = node.birth_timestamp - births[0].birth.ingested_utc
                 node_ms = utc_ms + lead_ms if node.birth_timestamp > 0 else 0
-                deaths.append(Life(f"{SPARKPLUG}{node.group}/NDEATH/{node.edge}", False, births, utc_ms, node_ms))
+                topic = f"{SPARKPLUG}{node.group}/NDEATH/{node.edge}"
+                deaths.append(death_of(self._core, topic, births, utc_ms, node_ms))
         return deaths
 
     def uplinks_to_gateways(self) -> list[str]:
@@ -91,13 +92,6 @@ class SeriesPort:
 
     def array_elements(self, topic: str) -> dict[str, list[Value]]:
         return conversion_of(self._core).array_elements.of(tie_source(topic))
-
-    def last_row_time(self, topic: str) -> int:
-        """Return the latest time, in UTC ms, that a value of a node or device has had, or 0 if that is not known."""
-        tags = self._core.limits.source_options.tags_for(topic)
-        stored_topic = topic if tags is None else tags.topic
-        source = conversion_of(self._core).exact_times.memory.sources.get(tie_source(stored_topic))
-        return 0 if source is None else source.recent.newest
 
     def publish_to_all(self, topic: str, payload: bytes, now: int) -> None:
         """Publish in the place of an input."""

@@ -36,6 +36,7 @@ class Node:
 
     def __init__(self, plant, lead_ms=0):
         self.plant, self.lead_ms, self.session = plant, lead_ms, -1
+        self.pause_s = 3  # after each message
 
     def connect(self, **metrics):
         self.session, self.seq = self.session + 1, 0
@@ -58,7 +59,8 @@ class Node:
                 metric.properties.keys.append("Quality")
                 metric.properties.values.add(type=DataType.Int32, int_value=quality)
         self.wire.publish(f"spBv1.0/plant/{kind}/robot/{device}".rstrip("/"), payload.SerializeToString())
-        time.sleep(3)
+        if self.pause_s:
+            time.sleep(self.pause_s)
 
     def die(self):
         self.wire.close()
@@ -84,6 +86,24 @@ def test_a_death_ends_the_node_and_its_devices_and_a_birth_takes_them_up(plant, 
     ]
     before, after = plant.repair("db")
     assert before == after
+
+
+@pytest.mark.parametrize(("born_after_ms", "ends"), [(1, []), (97, [None]), (110, [None])])
+def test_the_end_of_a_node_that_is_back_at_once_replaces_none_of_its_new_values(plant, born_after_ms, ends):
+    """The gateway takes the node to have lived for 100 ms after its last message."""
+    robot, last_sent = Node(plant), now(plant)
+    robot.pause_s = 0.1
+    robot.connect(Speed=1, Spare=1)
+    robot.wire.close()
+    time.sleep(0.001)
+    robot.lead_ms, robot.pause_s = last_sent + born_after_ms - now(plant), 0
+    robot.connect(Speed=2)
+    for speed in range(3, 12):
+        robot.lead_ms += 1
+        robot.send("NDATA", Speed=speed)
+    time.sleep(5)
+    assert values(plant, "Speed") == [1, *ends, *range(2, 12)]
+    assert values(plant, "Spare") == [1, None]
 
 
 def test_a_buffered_hour_lies_between_the_death_and_the_birth(plant):

@@ -99,6 +99,10 @@ class Converter:
     def check_late_data(self, source: NodeTopic, payload: bytes) -> None:
         """Make ``Nodes.origin`` unsure if the data has an alias that its presumed birth lacks."""
 
+    def last_row_time(self, topic: str) -> int:
+        """Return the latest time, in UTC ms, that a value of a node or device has had, or 0 if that is not known."""
+        return 0
+
     def needs_birth(self, source: NodeTopic, payload: bytes) -> bool:
         """Tell whether Sparkplug data has a metric that only a birth can name."""
         return False

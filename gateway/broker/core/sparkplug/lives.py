@@ -42,7 +42,7 @@ def _note_death(core: Core, connection: Connection | None, source: NodeTopic, no
     elif node_ms > 0 and not _is_relayed(connection):
         node_ms += max(alive_at - (node.dated_at or node.born_at), 0)
     births = current_births(node, source.device if source.kind == DDEATH else None)
-    core.lives.add(Life(source.topic, False, births, core.utc_at(alive_at), node_ms))
+    core.lives.add(death_of(core, source.topic, births, core.utc_at(alive_at), node_ms))
 
 
 def note_mapped(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None:
@@ -52,7 +52,14 @@ def note_mapped(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None
         _note_birth(core, source, payload, now)
     elif source.node.is_born_in_this_run and not core.stopping:
         births = current_births(source.node, source.device if source.kind == DDEATH else None)
-        core.lives.add(Life(source.topic, False, births, core.utc_at(now), max(core.nodes.scan.timestamp, 0)))
+        core.lives.add(death_of(core, source.topic, births, core.utc_at(now), max(core.nodes.scan.timestamp, 0)))
+
+
+def death_of(core: Core, topic: str, births: list[KnownBirth], utc_ms: int, node_ms: int) -> Life:
+    """The last rows are noted now, since the node may be back and sending by the time that its series are ended."""
+    death = Life(topic, False, births, utc_ms, node_ms)
+    death.last_rows = {birth.topic: core.converter.last_row_time(birth.topic) for birth in births}
+    return death
 
 
 def current_births(node: Node, device: str | None) -> list[KnownBirth]:

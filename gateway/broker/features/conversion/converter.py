@@ -31,6 +31,7 @@ from gateway.broker.features.conversion import (
 )
 from gateway.broker.features.conversion.line_series import EARLIER_KEY
 from gateway.broker.features.conversion.state import conversion_of
+from gateway.broker.features.conversion.tied_series import tie_source
 from gateway.common.base.store_batch import Snapshot
 
 
@@ -111,6 +112,12 @@ class ValueConverter(Converter):
 
     def check_late_data(self, source: NodeTopic, payload: bytes) -> None:
         continuity.check_aliases(self._core, source, payload)
+
+    def last_row_time(self, topic: str) -> int:
+        tags = self._core.limits.source_options.tags_for(topic)
+        stored_topic = topic if tags is None else tags.topic
+        source = conversion_of(self._core).exact_times.memory.sources.get(tie_source(stored_topic))
+        return 0 if source is None else source.recent.newest
 
     def needs_birth(self, source: NodeTopic, payload: bytes) -> bool:
         return continuity.needs_birth(payload, source.node.has_birth(source.device))

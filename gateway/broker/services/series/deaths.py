@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end
 RETURN_MS: Final = 60_000  # that a node has after the gateway's start
+QUICK_RETURN_S: Final = 0.5  # an end waits so long, since a birth that follows at once may be dated before it
 
 
 @final
@@ -37,6 +38,7 @@ class Deaths:
         rows = context.take_rows(ROW_PREFIX)
         self._ended_at = {key.removeprefix(ROW_PREFIX): int(data) for key, data in rows.items() if data.isdigit()}
         self._waiting: deque[Life | Vanished] = deque(maxlen=WAITING_MAX)
+        self._open_deaths: dict[str, Life] = {}  # those of them that no birth has followed, by the topics of births
         self._task: asyncio.Task[None] | None = None
         self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
 
@@ -47,8 +49,16 @@ class Deaths:
             news += self._absent_nodes()
         if news and not self._context.held:
             self._waiting.extend(news)
+            self._note_returns(one for one in news if isinstance(one, Life))
             if self._task is None or self._task.done():
                 self._task = asyncio.get_running_loop().create_task(self._work())
+
+    def _note_returns(self, lives: Iterable[Life]) -> None:
+        for life in lives:
+            if not life.is_birth:
+                self._open_deaths |= {birth.topic: life for birth in life.births}
+            elif (death := self._open_deaths.pop(life.topic, None)) is not None:
+                death.next_births[life.topic] = life
 
     def stop(self) -> None:
         """The next start ends the nodes that are still dead."""
@@ -67,32 +77,41 @@ class Deaths:
 
     async def _work(self) -> None:
         while self._waiting:
-            next_one = self._waiting.popleft()
-            try:
-                if isinstance(next_one, Vanished):
-                    self._end_elements(next_one)
-                elif next_one.is_birth:
-                    await self._take_up(next_one)
-                else:
-                    await self._end(next_one)
-            except Exception as error:
-                self._context.log.defect("ends of series", error)
+            due = len(self._waiting)
+            await asyncio.sleep(QUICK_RETURN_S)
+            for _ in range(due):
+                await self._follow(self._waiting.popleft())
+        self._open_deaths = {}
+
+    async def _follow(self, news: Life | Vanished) -> None:
+        try:
+            if isinstance(news, Vanished):
+                self._end_elements(news)
+            elif news.is_birth:
+                await self._take_up(news)
+            else:
+                await self._end(news)
+        except Exception as error:
+            self._context.log.defect("ends of series", error)
 
     async def _end(self, death: Life) -> None:
         if not self._receivers():
             return
         from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
-        from gateway.broker.services.series.life_rows import ends_at_death
+        from gateway.broker.services.series.life_rows import ends_at_death, ends_without, is_back_before
 
         is_of_device = "/DDEATH/" in death.topic
         for birth in death.births:
-            last_row = self._port.last_row_time(birth.topic)
+            last_row = death.last_rows[birth.topic]
             has_ended = birth.topic in self._ended_at and last_row <= self._ended_at[birth.topic]
             if has_ended or (is_of_device and birth.of_node):
                 continue
             arrays = self._port.array_elements(birth.topic)
             ends = await in_thread(partial(ends_at_death, death, birth, arrays, last_row, self._options()))
-            if ends:
+            reborn = death.next_births.get(birth.topic)
+            if ends and reborn is not None and is_back_before(reborn, ends[0].time):
+                self._publish(messages_for(await in_thread(partial(ends_without, reborn, ends, self._options()))))
+            elif ends:
                 self._publish(messages_for(ends))
                 self._note(birth.topic, ends[0].time)
 

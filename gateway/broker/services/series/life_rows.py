@@ -21,6 +21,7 @@ from gateway.values.model import Value
 from gateway.values.tags import Tagging
 
 CLOCK_ERROR_MS: Final = 5000  # by which a row can be later than its node's clock suggests
+_ROOM_MS: Final = 3  # between a death and a birth, for an end and for a row that takes the series up
 
 
 def ends_at_death(
@@ -31,8 +32,26 @@ def ends_at_death(
     values += [element for elements in arrays.values() for element in elements]
     is_dated_by_node = death.node_ms and any(value.from_device for value in values)
     died_at = death.node_ms if is_dated_by_node else death.utc_ms
+    reborn = death.next_births.get(birth.topic)
+    if reborn is not None and is_back_before(reborn, died_at + 1):  # that time is only estimated
+        died_at = _time_of(reborn) - _ROOM_MS
     rows_until = [time for time in (last_row, *(value.time for value in values)) if time < died_at + CLOCK_ERROR_MS]
     return list(_ends_of(data_topic(birth.topic), values, max([died_at, *rows_until]) + 1, today))
+
+
+def is_back_before(born: Life, ended_at: int) -> bool:
+    """Tell whether a birth follows a death so closely that an end, and a row after that end, do not fit before it."""
+    return ended_at - CLOCK_ERROR_MS <= _time_of(born) <= ended_at + 1
+
+
+def _time_of(born: Life) -> int:
+    return born.node_ms or born.utc_ms
+
+
+def ends_without(born: Life, ends: list[End], today: SourceOptions) -> list[End]:
+    """Return the ends of the series that a birth does not continue."""
+    continued = {value.name for value in _values_of(born.births[-1], born.births, today)}
+    return [end for end in ends if end.last.address not in continued]
 
 
 def ends_of_elements(vanished: Vanished, today: SourceOptions) -> list[End]:
@@ -45,7 +64,7 @@ def rows_at_birth(born: Life, ended_at: int, today: SourceOptions) -> list[First
 
     The row precedes the birth by a millisecond, so that it replaces no data of the birth's own millisecond.
     """
-    birth, born_at = born.births[-1], born.node_ms or born.utc_ms
+    birth, born_at = born.births[-1], _time_of(born)
     if ended_at > born_at + CLOCK_ERROR_MS:
         return []  # its clock was set back, and such a row would hide all that follow
     time = max(born_at - 1, ended_at + 1)
