@@ -36,8 +36,8 @@ def encode_like(original: bytes, text: str) -> bytes:
 
 def read_lines(path: Path) -> Iterator[str]:
     """Yield the lines of a file in Unicode, which may be large. Raises OSError and ValueError."""
-    with path.open("rb") as file:
-        yield from io.TextIOWrapper(file, json.detect_encoding(file.peek()))
+    with path.open("rb") as file, io.TextIOWrapper(file, json.detect_encoding(file.peek())) as lines:
+        yield from lines
 
 
 def without_mark(data: bytes) -> bytes:
