@@ -168,7 +168,7 @@ WALK = [
     ("sparkplug nodes", "0", "Simulation/node-1"),
     ("sparkplug ladder", "0", "Simulation/node-1"),
     ("sparkplug rebirth Simulation/node-1", "01", "Simulation/node-1"),
-    ("sparkplug upgrade Simulation/node-1 --yes --wait 1", "1", "Simulation/node-1: "),
+    ("sparkplug upgrade Simulation/node-1 --yes --wait 1", "1", "Simulation/node-1 is not connected"),
     ("sparkplug probe Simulation/other --yes", "1", "gw: "),
     ("profile add mine.toml", "0", "mine: added"),
     ("profile list", "0", "custom"),

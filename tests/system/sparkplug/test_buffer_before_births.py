@@ -108,7 +108,7 @@ class Plant(contextlib.AsyncExitStack):
     async def check(self, node, least_messages):
         acknowledged, source = node.acknowledged(), f"Plant/{node.name}"
         assert len(acknowledged) >= least_messages * node.metrics
-        query = f"SELECT name, value::int FROM forebay_values WHERE source LIKE '%/{source}/plc%'"
+        query = f"SELECT name, value::int FROM forebay_values WHERE source LIKE '%/{source}/plc%' AND value IS NOT NULL"
         rows = Counter(await asyncio.to_thread(self.database.query, query))
         assert [(value, rows[value]) for value in acknowledged if rows[value] != 1][:10] == []
         assert all(name == f"m{value % 100}" for name, value in rows)

@@ -105,7 +105,7 @@ async def test_a_rebirth_request_is_answered_from_the_cache(site: ReplaySite) ->
 
 
 async def test_retained_and_delayed_commands_are_dropped(site: ReplaySite) -> None:
-    site.configure(top='[bridge]\ncommand_expiry = "2s"')
+    site.configure("commands = true", top='[bridge]\ncommand_expiry = "2s"')
     with Wire.connect(site.central.port) as other:
         other.publish_done("spBv1.0/g/DCMD/n/plc", write(1), retain=True)
     host = await site.live()
@@ -297,7 +297,7 @@ async def test_uplink_obeys_next_server_and_switches_away_from_an_offline_host(
     site: ReplaySite, tmp_path: Path
 ) -> None:
     with Mosquitto(tmp_path / "second") as second:
-        site.configure()
+        site.configure("commands = true")
         site.file.write_text(site.file.read_text().replace('"]', f'", "mqtt://127.0.0.1:{second.port}"]'))
         twin = await site.host(second.port)
         host = await site.live()

@@ -16,10 +16,10 @@ from gateway.values.ties.recent import SEARCHED_MAX
 from gateway.values.ties.reservations import BLOCK, Reservations, digest_of
 from gateway.values.ties.rule import SPARE_FIRST
 from gateway.values.ties.undecided import DeliveryCounter
+from tests.support.core.patching import patches_core
 from tests.support.tie_rig import TieRig
 
 T = 1_767_225_600_000
-lowers_limits = pytest.mark.skipif(not memory.__file__.endswith(".py"), reason="compiled code has its limits built in")
 
 
 def values_of(second, **tags):
@@ -131,7 +131,7 @@ def test_a_return_to_a_time_with_too_many_readings_to_search_gets_a_spare_tie():
     assert play(rig, "1c")[0] >= SPARE_FIRST
 
 
-@lowers_limits
+@patches_core
 def test_recent_readings_are_bounded_in_all_and_for_one_source(monkeypatch):
     monkeypatch.setattr(memory, "SOURCE_READINGS_MAX", 60)
     rig = TieRig(readings_max=100)
@@ -197,7 +197,7 @@ def test_the_counter_at_delivery_keeps_a_message_together_and_gives_a_redelivery
             assert count(counter, offset, second, stream, part=part, ok=1) == [ties[offset]] * 2
 
 
-@lowers_limits
+@patches_core
 def test_the_counter_at_delivery_is_bounded_and_keeps_what_is_in_use(monkeypatch):
     monkeypatch.setattr(undecided, "SERIES_MAX", 10)
     monkeypatch.setattr(undecided, "REMEMBERED_MAX", 10)

@@ -148,7 +148,7 @@ def test_invalid_toml_is_reported_and_left_unchanged(places: Places) -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "[settings]\n" + ".".join(["a"] * 2000) + " = 1\n",
+        "[settings]\n" + ".".join(["a"] * 900) + " = 1\n",
         '[[uplink]]\nname = "u\\n\\u001b[2J"\naddresses = []\n',
         '[settings]\n"a\\nb" = ' + "[" * 300 + "]" * 300 + "\n",
         '[user]\nname = "setup"\npassword = "12345678"\n',

@@ -19,6 +19,7 @@ from gateway.common.status.facts import GAP, INTERRUPTION, Gap, Sweep, unpack
 from gateway.common.util.log import Log
 from gateway.manage.wording import line_text
 from tests.support.core.core_rig import broker, connect
+from tests.support.core.patching import patches_core
 from tests.support.uplink import uplink_rig
 
 NAME = "lyon/line-4"
@@ -167,6 +168,7 @@ def test_line_is_not_complete_while_uplinks_share_its_login_nor_by_a_mixed_round
     assert facts.complete == b"complete"
 
 
+@patches_core
 @pytest.mark.parametrize(("number", "message", "remark"), [(2, b"x", "max_packet_size"), (1, b"x" * 200, "exceed")])
 def test_row_says_why_a_line_is_no_longer_called_complete(monkeypatch, number, message, remark):
     monkeypatch.setattr(line_contacts, "FACTS_BYTES_MAX", 200)

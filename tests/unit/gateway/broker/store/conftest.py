@@ -1,6 +1,7 @@
 """Fixtures that open stores, and close any that a test leaves open."""
 
 import errno
+import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -8,7 +9,6 @@ from typing import Any
 import pytest
 
 from gateway.broker.store.db.connection import DATABASE
-from gateway.broker.store.db.journal import Journal
 from tests.unit.gateway.broker.store.opened import Opened
 
 
@@ -35,11 +35,14 @@ def opened(path: Path) -> Iterator[Callable[..., Opened]]:
 @pytest.fixture
 def direct_commits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Leave no room for the journal, so that each commit goes straight to SQLite."""
+    real_open = os.open
 
-    def refuse(*_: object) -> None:
-        raise OSError(errno.ENOSPC, "No space left on device")
+    def refuse_journal(file: Any, flags: int, *rest: Any, **options: Any) -> int:
+        if str(file).endswith(".journal") and flags & os.O_CREAT:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return real_open(file, flags, *rest, **options)
 
-    monkeypatch.setattr(Journal, "open", refuse)
+    monkeypatch.setattr(os, "open", refuse_journal)  # compiled code calls its own methods directly
 
 
 @pytest.fixture

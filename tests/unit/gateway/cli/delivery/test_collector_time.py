@@ -106,19 +106,19 @@ def test_command_that_doctor_prints_settles_a_doubt_for_collector_and_export(run
 
     with Broker(tmp_path / "data", arguments=["--config", str(tmp_path / "forebay.toml")]) as broker:
         with Wire.connect(broker.port, "plc") as plc:
-            plc.publish_done("line/silo", b'{"level":"19.5"}')
+            plc.publish_done("line/silo", b'{"level":"19,5"}')
         with Wire.connect(broker.port, "historian", **login) as wire:
             wire.subscribe("line/#", qos=1)
-            assert b'"value":"19.5"' in wire.expect(mqtt.PUBLISH)["payload"]  # and it is not acknowledged
+            assert b'"value":"19,5"' in wire.expect(mqtt.PUBLISH)["payload"]  # and it is not acknowledged
         with Wire.connect(broker.port, "plc") as plc:
-            plc.publish_done("line/silo", b'{"level":"20.5"}')
+            plc.publish_done("line/silo", b'{"level":"20,5"}')
         (doubt,) = doubts()
         assert run(doubt["setting"].removeprefix("forebay ")).code == 0
         assert doubts() == []
         exported = run("queue export historian --values").out.splitlines()
         assert json.loads(exported[-1])["metrics"][0]["value"] == 20.5
         with Wire.connect(broker.port, "historian", **login) as wire:
-            assert b'"value":"19.5"' in wire.expect(mqtt.PUBLISH)["payload"]  # a repeat must give the same row
+            assert b'"value":"19,5"' in wire.expect(mqtt.PUBLISH)["payload"]  # a repeat must give the same row
             assert b'"value":20.5' in wire.expect(mqtt.PUBLISH)["payload"]
 
 

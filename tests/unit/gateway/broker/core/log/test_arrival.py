@@ -25,6 +25,7 @@ from gateway.common.base.value_options import DEFAULTS
 from gateway.mqtt.user_properties import encode_pair
 from tests.support.core.core_rig import backlog_of, broker, connect, core_of, session_of
 from tests.support.core.memory import MemoryBroker, entries
+from tests.support.core.patching import patches_core
 from tests.support.sparkplug import spb_bytes
 from tests.support.uplink import uplink_rig
 from tests.unit.gateway.broker.core.known_state import (
@@ -307,6 +308,7 @@ def test_compaction_keeps_the_times():
     assert times(b) == sent
 
 
+@patches_core
 def test_a_message_stored_without_a_time_gets_an_estimate(monkeypatch):
     def pack_without_time(m):
         return pack_message(Message(m.topic, m.payload, m.qos, m.retain))

@@ -14,6 +14,7 @@ from gateway.values.model import GOOD, Result, Value
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric
 from tests.support.core.core_rig import core_of
+from tests.support.core.patching import patches_core
 from tests.support.core.tie_plant import Plant
 from tests.support.sparkplug.messages import T0, nbirth
 
@@ -43,6 +44,7 @@ def test_only_a_live_message_ends_elements(classification, vanished):
     assert vanished_names(conversion_of(core).array_elements) == vanished
 
 
+@patches_core
 def test_empty_arrays_count_against_the_limit_and_vanished_elements_outlive_it(monkeypatch):
     monkeypatch.setattr(array_elements, "ELEMENTS_MAX", 10)
     arrays = ArrayElements()
