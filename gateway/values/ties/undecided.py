@@ -1,8 +1,8 @@
 """Count ties at delivery, for a message that may have got none at its arrival.
 
-It may have been too large then, have had no destination with exact times, or have been read with other options. A
-reading gets the next tie if one of its series has changed since the message before, under the same time. Messages that
-were decided and carry no ties never differ under one time, so they get 0 here too.
+It may have been too large then, have lacked its birth, have had no destination with exact times, or have been read with
+other options. A reading gets the next tie if one of its series has changed since the message before, under the same
+time. Messages that were decided and carry no ties never differ under one time, so they get 0 here too.
 """
 
 from collections.abc import Iterator
