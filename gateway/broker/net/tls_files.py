@@ -2,6 +2,7 @@
 
 import os
 import ssl
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -107,7 +108,7 @@ def _reason(error: Exception) -> str:
 def _as_file(bundle: pem.Bundle) -> Iterator[Path]:
     """Give OpenSSL a path for the bundle. On Linux, the key stays in memory."""
     try:
-        if os.path.isdir("/proc/self/fd"):
+        if sys.platform == "linux" and os.path.isdir("/proc/self/fd"):
             with open(memory_file("tls"), "w", encoding="utf-8") as file:
                 file.write(bundle.pem())
                 file.flush()
