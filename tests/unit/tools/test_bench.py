@@ -104,9 +104,8 @@ def test_queue_benchmark_measures_disk_use_restart_time_and_drain_rate(bench: Be
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*found in sys.modules")
-def test_backlog_benchmark_writes_a_store_that_the_broker_delivers(capsys, monkeypatch) -> None:
-    monkeypatch.setattr("sys.argv", [])
-    assert main(["--module", "extended.backlog", "0.002"]) == 0
+def test_backlog_benchmark_writes_a_store_that_the_broker_delivers(capsys) -> None:
+    backlog.main([0.002])
     [queued] = re.findall(r"(\d+) messages .* first PUBACK after", capsys.readouterr().out)
     assert int(queued) > backlog.SAMPLE
 

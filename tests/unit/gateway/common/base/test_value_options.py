@@ -5,10 +5,12 @@ import pytest
 from gateway.common.base import source_tags
 from gateway.common.base.value_options import DEFAULTS, Options, SourceOptions, combined, listed_qualities
 
+SAMPLES = {bool: (True, True), str: ("first", "second"), bytes: (b"first", b"second")}
+
 
 def test_each_option_comes_from_the_first_that_sets_it():
     for name, default in DEFAULTS._asdict().items():
-        values = {bool: (True, True), str: ("first", "second")}.get(type(default), (abs, int))
+        values = SAMPLES.get(type(default), (abs, int))
         first, second = (Options(**{name: value}) for value in values)
         assert combined(first, second) == combined(first, DEFAULTS) == combined(DEFAULTS, first) == first
 
