@@ -145,7 +145,8 @@ def test_outputs_go_on_and_the_history_gives_the_same_rows(thawed, version, sour
         of_meter = [row for row in delivered if "tags" in row and row["tags"]["topic"] == METER]
         assert len(of_meter) >= 3
         in_dump_or_backlog = [row for row in delivered if "tags" not in row or row in of_meter]
-        assert rows.stored(influxdb, postgresql) == in_dump_or_backlog
+        stored = rows.stored(influxdb, postgresql)  # the output may have begun to repair the empty InfluxDB
+        assert [row for row in stored if row in in_dump_or_backlog or row not in delivered] == in_dump_or_backlog
 
         rows.resend_everything(gateway)
         assert rows.stored(influxdb, postgresql) == delivered, "a resend fills InfluxDB, and doubles no row"

@@ -7,6 +7,7 @@ empty folder.
 import asyncio
 import importlib
 import json
+import re
 import sys
 import tomllib
 from importlib.machinery import SourceFileLoader
@@ -36,7 +37,8 @@ def declare_keys():
         if package != "gateway.common.settings.groups" or row not in ARGUMENTS:
             return original(loader, name)
         source = loader.get_source(name)
-        end = source.index("\n\n", source.rindex("_key(")) + 1
+        *_, last_key = re.finditer(r": .* = \w+_key\(", source)
+        end = source.index("\n\n", last_key.end()) + 1
         source = "from gateway.common.settings import kinds\n" + source[:end] + DECLARATIONS + source[end:]
         return compile(source, loader.path, "exec")
 

@@ -1,5 +1,6 @@
 """After corruption, each acknowledged message is delivered or counted once, and clients learn of lost sessions."""
 
+import os
 import shutil
 import sqlite3
 from contextlib import closing
@@ -53,15 +54,18 @@ def sql(script: str):
     return run
 
 
-def zero_root(table: str):
+def change_root(table: str, changed):
     def run(path: Path) -> None:
         with closing(sqlite3.connect(path)) as db:
             [(page,)] = db.execute("SELECT rootpage FROM sqlite_master WHERE name = ?", (table,))
         with path.open("r+b") as file:
-            file.seek((page - 1) * 4096)
-            file.write(bytes(4096))
+            os.pwrite(file.fileno(), changed(os.pread(file.fileno(), 4096, (page - 1) * 4096)), (page - 1) * 4096)
 
     return run
+
+
+def zero_root(table: str):
+    return change_root(table, lambda page: bytes(len(page)))
 
 
 CASES = {  # damage, Session Present, delivered, counted
@@ -72,7 +76,7 @@ CASES = {  # damage, Session Present, delivered, counted
     "filter not UTF-8": (replace(b"plant/#", b"pl\xe1nt/#"), 0, COUNT, 0),
     "subscription missing": (sql("DELETE FROM subscription"), 0, COUNT, 0),
     "session page": (zero_root("session"), 0, COUNT, 0),
-    "client id": (replace(b"collector", b"collectos", 1), 0, COUNT, 0),
+    "client id": (change_root("session", lambda page: page.replace(b"collector", b"collectos")), 0, COUNT, 0),
     "client id and index": (replace(b"collector", b"collectos"), 0, 0, COUNT),
     "retained topic": (replace(b"state/a", b"ztate/a", 1), 1, COUNT, 1),
     "retained page": (zero_root("retained"), 1, COUNT, 2),

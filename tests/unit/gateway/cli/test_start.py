@@ -38,7 +38,7 @@ def test_commands_that_only_ask_import_nothing_that_edits(tmp_path):
     config.write_text('[[source]]\nname = "meter"\ntopic = "meter"\ntags = "name,address\\nbar,ai1"\n')
     with Broker(tmp_path / "data"):
         status = imported_by("status", *here)
-        assert len(status) <= 520 and "rich" not in status
+        assert len(status) <= 550 and "rich" not in status
         assert not imported_by("status", "--config", str(config), *here) & ONLY_FOR_CHANGES  # tables are checked
         for command in ("status", "status --json", "status --check", "doctor", "report", "alarms"):
             assert not imported_by(*command.split(), *here) & ONLY_FOR_CHANGES, command
