@@ -17,7 +17,7 @@ from gateway.common.util.files import locked
 from tests.support.peers.cache import CACHE
 from tests.support.process.harness import REPO
 
-PYTHON = "3.13"
+PYTHON = "3.14"  # the latest that conda-forge has for Windows
 FOREBAY = ("-c", "from gateway.cli.main import main; main()")
 _MARKERS = {
     "os_name": "nt",
