@@ -225,6 +225,23 @@ def test_nats_is_trimmed_while_an_application_is_offline_and_purges_are_counted(
             assert numbers(alarms.take(1, WAIT_S)) == [2]
 
 
+def test_trimming_skips_no_backlog_of_an_application_that_is_ahead_of_another(
+    server: NatsServer, tmp_path: Path
+) -> None:
+    server.start()
+    with gateway(tmp_path, nats_settings([server])) as site:
+        site.application().close()
+        site.publish(0, 5)
+        with site.application("app-2", "alarm/#") as alarms:
+            site.publish(0, 3, "alarm/a")
+            alarms.take(3, WAIT_S)
+            alarms.disconnect()
+        site.publish(3, 6, "alarm/a")
+        site.until(lambda: site.engine()["in_flight"] == 0 and site.stored() == 5 + 3)
+        with site.application("app-2", present=1) as alarms:
+            assert numbers(alarms.take(3, WAIT_S)) == [3, 4, 5]
+
+
 def backlog_in_engine(site: GatewayWithEngine) -> list[str]:
     """Leave 20 messages in the engine for an offline application. Return the report options for their period."""
     site.application().close()

@@ -8,7 +8,7 @@ from typing import Any, Final, final
 
 from gateway.broker.services.engine.base.protocol import EngineDown, EngineError, EngineRefused
 from gateway.broker.services.engine.nats.consumer import ApiError, ConsumerInfo, Consumers, base, floor, subjects_of
-from gateway.broker.services.engine.nats.subjects import collide
+from gateway.broker.services.engine.nats.subjects import collide, purgeable_parts
 
 DUPLICATES_S: Final = 30  # the deduplication window
 RECORD_BYTES: Final = 64  # upper bound of the storage overhead of a message
@@ -165,11 +165,13 @@ class Stream:
         floors = [(subjects_of(consumer), await self._floor(consumer, last)) for consumer in consumers]
         lowest = min([last, *(at for _, at in floors)])
         await self._purge(lowest)
+        consumed = {subject for subjects, _at in floors for subject in subjects}
         # One consumer's backlog must not keep the subjects that only others read.
         for subject in sorted({subject for subjects, at in floors if at > lowest for subject in subjects}):
             upto = min(at for subjects, at in floors if any(collide(subject, other) for other in subjects))
             if upto > lowest:
-                await self._purge(upto, filter=subject)
+                for part in purgeable_parts(subject, consumed):
+                    await self._purge(upto, filter=part)
 
     async def _floor(self, consumer: ConsumerInfo, last: int) -> int:
         """Return the position up to which the consumer needs no message, at most ``last``."""

@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 # characters that are special in a subject or would end the protocol line
@@ -86,6 +86,22 @@ def join(first: str, second: str) -> str:
             return ".".join([*out, ">"])
         out.append(x if x == y else "*")
     return ".".join(out)
+
+
+def purgeable_parts(subject: str, consumed: Collection[str]) -> list[str]:
+    """Return the parts of a subject that a purge can name, given the subjects of all consumers.
+
+    If a purge names one of a consumer's subjects whole, the server skips that consumer's other unread messages too.
+    """
+    if not subject.endswith(".>"):
+        return []
+    head = subject.removesuffix(".>")
+    parts = [f"{head}.*", f"{head}.*.>"]
+    return [part for part in parts if not any(_contains(part, other) for other in consumed)]
+
+
+def _contains(wider: str, other: str) -> bool:
+    return collide(wider, other) and join(wider, other) == wider
 
 
 def cover(prefix: str, filters: Sequence[str]) -> list[str]:

@@ -50,9 +50,15 @@ def reader(subject, acked, inflight=1):
 
 
 async def test_each_subject_is_kept_for_its_slowest_reader():
-    readers = [reader("S.a", 10), reader("S.b.*", 20), reader("S.b.c", 30), reader("S.d", 120)]
-    assert await Server().trim(*readers) == [(11, None), (21, "S.b.*"), (21, "S.b.c"), (101, "S.d")]
+    readers = [reader("S.a.>", 10), reader("S.b.>", 30), reader("S.b.>", 20), reader("S.d.>", 120)]
+    purged = [(11, None), (21, "S.b.*"), (21, "S.b.*.>"), (101, "S.d.*"), (101, "S.d.*.>")]
+    assert await Server().trim(*readers) == purged
     assert await Server().trim(reader("S.a", 0)) == []
+
+
+async def test_no_purge_names_a_subject_of_a_consumer_whole():
+    readers = [reader("S.a", 10), reader("S.b.>", 20), reader("S.b.c", 30), reader("S.d.*", 40)]
+    assert await Server().trim(*readers) == [(11, None), (21, "S.b.*.>")]
 
 
 @pytest.mark.parametrize(
