@@ -443,7 +443,8 @@ class Campaign:
         if crash is not None:
             crash.last, self.facts.exact_totals = stopped_at, False
         down = self._incident("gateway_down")
-        if self.clock.synchronised and not site.may_exit and self._backup is None and self._rarely(0.3):
+        may_fill_disk = self.clock.synchronised and not site.may_exit and self._backup is None
+        if may_fill_disk and self._rarely(0.3) and not site.host.deaf:  # it would outlast the replay window
             stopped_at = self._run_on_full_disk(crash)
             down = self._incident("gateway_down")
         self.clock.skip(
