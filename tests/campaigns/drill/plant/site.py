@@ -318,7 +318,13 @@ class Site:
     def _reachable(self) -> set[str]:
         behind_link = [self.cloud, *[self.host] * self.central] if self.link.cut or self.link.silent else []
         ready = [one for one in self.receivers if one.wanted and not (one.slow or one.deaf or one in behind_link)]
-        return {one.inbox.destination for one in ready}
+        return {one.inbox.destination for one in ready if not self._waits_for_permission(one)}
+
+    def _waits_for_permission(self, receiver: Client) -> bool:
+        """A collector gets nothing from an engine while the ACL denies one of its filters."""
+        denied = {rule["topic"] for rule in self.settings["acl"] if rule.get("client_id") == receiver.name}
+        inbox = self.historian.inbox
+        return receiver is self.historian and inbox.reads_engine and not denied.isdisjoint(inbox.filters)
 
     def _mapping_awaits_clock(self) -> bool:
         """Tell whether the mapping waits, and will go on waiting. It notices a receiver only after a moment."""
