@@ -20,6 +20,7 @@ NOTICE_MINUTES: Final = 20
 REPAIR_ROUNDS: Final = 12
 # These give something up, or need more than the step can print.
 NOT_TYPED: Final = (
+    "forebay resend DESTINATION",
     "forebay source remove",
     "forebay source retire",
     "forebay input remove",
