@@ -9,6 +9,7 @@ from gateway.broker.features.arrival_port import ArrivalPort
 from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.mapping.clock_wait import CHECK_MS, ClockWait
 from gateway.common.base.destinations import ENGINE_ID, MAPPING_ID
+from gateway.common.settings.groups.mapping import mapping_of
 
 REPLAY = "$sparkplug/host"
 
@@ -19,12 +20,17 @@ def session(name="collector", topic="spBv1.0/#", online=False, browses=False):
     )
 
 
+def mapping_with(time_field):
+    row = {"name": "m", "topic": "line/+", "group": "g", "node": "n{2}", "time_field": time_field}
+    return mapping_of(row)
+
+
 def waiting(sessions, replay="disconnected", time_fields=("", "ts"), booting=False):
     context = Mock(service_status=lambda _: [{"session": REPLAY, "state": replay}])
     context.turn.now.return_value, context.turn.router.all_sessions = 0, lambda: sessions
     context.turn.router.port(StatePort).waits_for_clock = lambda: booting
     wait = ClockWait(context)
-    wait.configure([SimpleNamespace(group="g", node="n{2}", time_field=field) for field in time_fields], "uns")
+    wait.configure([mapping_with(field) for field in time_fields], "uns")
     return wait, context.turn
 
 
