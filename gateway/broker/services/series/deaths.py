@@ -26,6 +26,16 @@ RETURN_MS: Final = 60_000  # that a node has after the gateway's start
 QUICK_RETURN_S: Final = 0.5  # an end waits so long, since a birth that follows at once may be dated before it
 
 
+def _note_returns(lives: Iterable[Life]) -> None:
+    """Give each death the births that follow it."""
+    open_deaths: dict[str, Life] = {}  # by the topic of each birth that they end
+    for life in lives:
+        if not life.is_birth:
+            open_deaths |= {birth.topic: life for birth in life.births}
+        elif (death := open_deaths.pop(life.topic, None)) is not None:
+            death.next_births[life.topic] = life
+
+
 @final
 class Deaths:
     """``receivers`` gives the destinations of values, and ``options`` today's reading options and tags."""
@@ -38,7 +48,6 @@ class Deaths:
         rows = context.take_rows(ROW_PREFIX)
         self._ended_at = {key.removeprefix(ROW_PREFIX): int(data) for key, data in rows.items() if data.isdigit()}
         self._waiting: deque[Life | Vanished] = deque(maxlen=WAITING_MAX)
-        self._open_deaths: dict[str, Life] = {}  # those of them that no birth has followed, by the topics of births
         self._task: asyncio.Task[None] | None = None
         self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
 
@@ -49,16 +58,8 @@ class Deaths:
             news += self._absent_nodes()
         if news and not self._context.held:
             self._waiting.extend(news)
-            self._note_returns(one for one in news if isinstance(one, Life))
             if self._task is None or self._task.done():
                 self._task = asyncio.get_running_loop().create_task(self._work())
-
-    def _note_returns(self, lives: Iterable[Life]) -> None:
-        for life in lives:
-            if not life.is_birth:
-                self._open_deaths |= {birth.topic: life for birth in life.births}
-            elif (death := self._open_deaths.pop(life.topic, None)) is not None:
-                death.next_births[life.topic] = life
 
     def stop(self) -> None:
         """The next start ends the nodes that are still dead."""
@@ -79,9 +80,9 @@ class Deaths:
         while self._waiting:
             due = len(self._waiting)
             await asyncio.sleep(QUICK_RETURN_S)
+            _note_returns(one for one in self._waiting if isinstance(one, Life))
             for _ in range(due):
                 await self._follow(self._waiting.popleft())
-        self._open_deaths = {}
 
     async def _follow(self, news: Life | Vanished) -> None:
         try:
