@@ -306,17 +306,18 @@ class Node:
     def note_data_without_birth(self, connection: BaseConnection | None, scan: Scan, now: i64, utc_offset: i64) -> bool:
         """Return True only for the first such message since the last birth."""
         self.unborn_heard_utc = now + utc_offset
+        skew = self.skew if self.birth_timestamp > 0 else utc_offset
         if not self.reported_early_data or self.unborn_connection is not connection:
             self.unborn_connection = connection
             self.early_at = self.buffer_heard_utc = self.unborn_heard_utc
-            self.buffer_skew = self.skew if self.birth_timestamp > 0 else utc_offset
+            self.buffer_skew = skew
             self.awaits_first_births = False
             self.first_births_until = 0
         # If the node's clock was set forward, its buffer does not look old. But only a buffer keeps gaining time.
         has_gained = scan.timestamp > 0 and scan.timestamp - now - BUFFERED_MS > self.buffer_skew
         if has_gained:
             self.buffer_skew = scan.timestamp - now
-        if scan.historical or has_gained or 0 < scan.timestamp < now + self.buffer_skew - BUFFERED_MS:
+        if scan.historical or has_gained or 0 < scan.timestamp < now + skew - BUFFERED_MS:
             self.buffer_heard_utc = self.unborn_heard_utc
         is_first = not self.reported_early_data
         self.reported_early_data = True

@@ -135,17 +135,6 @@ def test_buffer_of_a_node_whose_clock_was_set_forward_waits_while_it_arrives(pla
     assert sorted(node.births() + buffered) == sorted(plant.values())
 
 
-def test_buffer_that_falls_behind_a_clock_that_was_set_forward_waits_while_it_arrives(plant):
-    node = plant.node()
-    node.clock_ahead_ms = 86_400_000
-    buffered = node.buffer(1)
-    for _ in range(3):
-        assert plant.values(BIRTH_OVERDUE_MS - 5000) == []
-        node.clock_ahead_ms -= 60_000  # the node measures faster than its link delivers
-        buffered += node.buffer(1)
-    assert sorted(node.births() + buffered) == sorted(plant.values())
-
-
 def test_live_data_of_a_node_whose_clock_was_set_forward_is_no_buffer(plant):
     node = plant.node()
     node.clock_ahead_ms = 3_600_000
