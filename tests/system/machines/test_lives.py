@@ -106,6 +106,19 @@ def test_the_end_of_a_node_that_is_back_at_once_replaces_none_of_its_new_values(
     assert values(plant, "Spare") == [1, None]
 
 
+def test_the_end_of_a_node_that_is_back_at_once_spares_the_new_elements_of_its_arrays(plant):
+    robot = Node(plant)
+    robot.connect(Zones=[1, 2], Speed=1)
+    robot.wire.close()
+    time.sleep(0.1)
+    robot.pause_s = 0.1
+    robot.connect(Zones=[3, 4], Speed=2)
+    robot.send("NDATA", Zones=[5, 6, 7])
+    time.sleep(5)
+    assert [values(plant, f"Zones/{at}") for at in range(3)] == [[1, None, 3, 5], [2, None, 4, 6], [7]]
+    assert values(plant, "Speed") == [1, None, 2]
+
+
 def test_a_buffered_hour_lies_between_the_death_and_the_birth(plant):
     robot = Node(plant)
     robot.connect(Speed=1)

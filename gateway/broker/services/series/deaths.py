@@ -8,7 +8,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from gateway.broker.core.model.node_lives import WAITING_MAX, Life
 from gateway.broker.features.conversion.array_elements import Vanished
@@ -17,6 +17,7 @@ from gateway.broker.machines.sources import node_of
 from gateway.broker.services.base import Context
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.util.threads import in_thread
+from gateway.values.model import Value
 
 if TYPE_CHECKING:
     from gateway.broker.services.series.end_messages import EndMessage
@@ -26,14 +27,19 @@ RETURN_MS: Final = 60_000  # that a node has after the gateway's start
 QUICK_RETURN_S: Final = 0.5  # an end waits so long, since a birth that follows at once may be dated before it
 
 
-def _note_returns(lives: Iterable[Life]) -> None:
+class _Death(NamedTuple):
+    life: Life
+    arrays: dict[str, dict[str, list[Value]]]  # the last elements of its arrays, by birth's topic and by metric
+
+
+def _note_returns(waiting: Iterable[Life | _Death | Vanished]) -> None:
     """Give each death the births that follow it."""
     open_deaths: dict[str, Life] = {}  # by the topic of each birth that they end
-    for life in lives:
-        if not life.is_birth:
-            open_deaths |= {birth.topic: life for birth in life.births}
-        elif (death := open_deaths.pop(life.topic, None)) is not None:
-            death.next_births[life.topic] = life
+    for news in waiting:
+        if isinstance(news, _Death):
+            open_deaths |= {birth.topic: news.life for birth in news.life.births}
+        elif isinstance(news, Life) and (death := open_deaths.pop(news.topic, None)) is not None:
+            death.next_births[news.topic] = news
 
 
 @final
@@ -47,7 +53,7 @@ class Deaths:
         self._port = context.turn.router.port(SeriesPort)
         rows = context.take_rows(ROW_PREFIX)
         self._ended_at = {key.removeprefix(ROW_PREFIX): int(data) for key, data in rows.items() if data.isdigit()}
-        self._waiting: deque[Life | Vanished] = deque(maxlen=WAITING_MAX)
+        self._waiting: deque[Life | _Death | Vanished] = deque(maxlen=WAITING_MAX)  # each Life is a birth
         self._task: asyncio.Task[None] | None = None
         self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
 
@@ -57,7 +63,7 @@ class Deaths:
             self._return_by = 0
             news += self._absent_nodes()
         if news and not self._context.held:
-            self._waiting.extend(news)
+            self._waiting.extend(map(self._with_arrays, news))
             if self._task is None or self._task.done():
                 self._task = asyncio.get_running_loop().create_task(self._work())
 
@@ -65,6 +71,12 @@ class Deaths:
         """The next start ends the nodes that are still dead."""
         if self._task is not None:
             self._task.cancel()
+
+    def _with_arrays(self, news: Life | Vanished) -> Life | _Death | Vanished:
+        """Note a death's arrays now, since the node's next life may have changed them when its series are ended."""
+        if isinstance(news, Vanished) or news.is_birth:
+            return news
+        return _Death(news, {birth.topic: self._port.array_elements(birth.topic) for birth in news.births})
 
     def _absent_nodes(self) -> list[Life]:
         """Return a death for each node that has not returned since the start, and forget the nodes that are gone."""
@@ -80,26 +92,26 @@ class Deaths:
         while self._waiting:
             due = len(self._waiting)
             await asyncio.sleep(QUICK_RETURN_S)
-            _note_returns(one for one in self._waiting if isinstance(one, Life))
+            _note_returns(self._waiting)
             for _ in range(due):
                 await self._follow(self._waiting.popleft())
 
-    async def _follow(self, news: Life | Vanished) -> None:
+    async def _follow(self, news: Life | _Death | Vanished) -> None:
         try:
             if isinstance(news, Vanished):
                 self._end_elements(news)
-            elif news.is_birth:
-                await self._take_up(news)
+            elif isinstance(news, _Death):
+                await self._end(news.life, news.arrays)
             else:
-                await self._end(news)
+                await self._take_up(news)
         except Exception as error:
             self._context.log.defect("ends of series", error)
 
-    async def _end(self, death: Life) -> None:
+    async def _end(self, death: Life, arrays: dict[str, dict[str, list[Value]]]) -> None:
         if not self._receivers():
             return
         from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
-        from gateway.broker.services.series.life_rows import ends_at_death, ends_without, is_back_before
+        from gateway.broker.services.series.life_rows import ending_of
 
         is_of_device = "/DDEATH/" in death.topic
         for birth in death.births:
@@ -107,14 +119,10 @@ class Deaths:
             has_ended = birth.topic in self._ended_at and last_row <= self._ended_at[birth.topic]
             if has_ended or (is_of_device and birth.of_node):
                 continue
-            arrays = self._port.array_elements(birth.topic)
-            ends = await in_thread(partial(ends_at_death, death, birth, arrays, last_row, self._options()))
-            reborn = death.next_births.get(birth.topic)
-            if ends and reborn is not None and is_back_before(reborn, ends[0].time):
-                self._publish(messages_for(await in_thread(partial(ends_without, reborn, ends, self._options()))))
-            elif ends:
-                self._publish(messages_for(ends))
-                self._note(birth.topic, ends[0].time)
+            ending = await in_thread(partial(ending_of, death, birth, arrays[birth.topic], self._options()))
+            self._publish(messages_for(ending.ends))
+            if ending.ends and not ending.is_continued:
+                self._note(birth.topic, ending.ends[0].time)
 
     async def _take_up(self, born: Life) -> None:
         ended_at = self._ended_at.get(born.topic, 0)

@@ -4,7 +4,7 @@ The births say which series there are, so no history is needed. These functions 
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from gateway.broker.core.model.node_lives import Life
 from gateway.broker.core.model.sparkplug_nodes import KnownBirth
@@ -24,34 +24,36 @@ CLOCK_ERROR_MS: Final = 5000  # by which a row can be later than its node's cloc
 _ROOM_MS: Final = 3  # between a death and a birth, for an end and for a row that takes the series up
 
 
-def ends_at_death(
-    death: Life, birth: KnownBirth, arrays: Mapping[str, list[Value]], last_row: int, today: SourceOptions
-) -> list[End]:
-    """End the series of one birth. ``arrays`` are its metrics' last elements, and ``last_row`` is a time or 0."""
+class Ending(NamedTuple):
+    ends: list[End]
+    is_continued: bool  # the next birth follows too closely, so only the series that it lacks are ended
+
+
+def ending_of(death: Life, birth: KnownBirth, arrays: Mapping[str, list[Value]], today: SourceOptions) -> Ending:
+    """End the series of one birth. ``arrays`` are its metrics' last elements."""
     values = [value for value in _values_of(birth, death.births, today) if value.whole not in arrays]
     values += [element for elements in arrays.values() for element in elements]
     is_dated_by_node = death.node_ms and any(value.from_device for value in values)
     died_at = death.node_ms if is_dated_by_node else death.utc_ms
     reborn = death.next_births.get(birth.topic)
-    if reborn is not None and is_back_before(reborn, died_at + 1):  # that time is only estimated
+    if reborn is not None and _is_back_before(reborn, died_at + 1):  # that time is only estimated
         died_at = _time_of(reborn) - _ROOM_MS
-    rows_until = [time for time in (last_row, *(value.time for value in values)) if time < died_at + CLOCK_ERROR_MS]
-    return list(_ends_of(data_topic(birth.topic), values, max([died_at, *rows_until]) + 1, today))
+    row_times = [death.last_rows[birth.topic], *(value.time for value in values)]
+    ended_at = max([died_at, *(time for time in row_times if time < died_at + CLOCK_ERROR_MS)]) + 1
+    ends = list(_ends_of(data_topic(birth.topic), values, ended_at, today))
+    if reborn is None or not _is_back_before(reborn, ended_at):
+        return Ending(ends, is_continued=False)
+    continued = {value.name for value in _values_of(reborn.births[-1], reborn.births, today)}
+    return Ending([end for end in ends if end.last.address not in continued], is_continued=True)
 
 
-def is_back_before(born: Life, ended_at: int) -> bool:
+def _is_back_before(born: Life, ended_at: int) -> bool:
     """Tell whether a birth follows a death so closely that an end, and a row after that end, do not fit before it."""
     return ended_at - CLOCK_ERROR_MS <= _time_of(born) <= ended_at + 1
 
 
 def _time_of(born: Life) -> int:
     return born.node_ms or born.utc_ms
-
-
-def ends_without(born: Life, ends: list[End], today: SourceOptions) -> list[End]:
-    """Return the ends of the series that a birth does not continue."""
-    continued = {value.name for value in _values_of(born.births[-1], born.births, today)}
-    return [end for end in ends if end.last.address not in continued]
 
 
 def ends_of_elements(vanished: Vanished, today: SourceOptions) -> list[End]:
