@@ -4,6 +4,7 @@ Such a device has frozen before the stop, or has died during it. Its interruptio
 a crash, it begins with the last save.
 """
 
+from gateway.broker.report.last_heard import LastHeard
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.stops import RETURN_MS
 
@@ -13,9 +14,9 @@ def follow(ledger: Ledger, running_ms: int) -> None:
     state, outcomes = ledger.state, ledger.port.state
     if not state.left_at_stop:
         return
-    heard = {tally.name for tally in outcomes.traffic.tallies.values() if tally.last}
+    last_heard = LastHeard(ledger)
     for client_id, (topics, since) in list(state.left_at_stop.items()):
-        if ledger.port.is_connected(client_id) or not heard.isdisjoint(topics):
+        if ledger.port.is_connected(client_id) or any(map(last_heard.of, topics)):
             state.end_wait(client_id)
         elif running_ms > RETURN_MS:
             state.end_wait(client_id)

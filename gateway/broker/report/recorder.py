@@ -21,6 +21,7 @@ from gateway.broker.machines import sources
 from gateway.broker.report import absentees, awaited, misdated, stops
 from gateway.broker.report.clock_steps import ClockSteps
 from gateway.broker.report.closures import IGNORED_MAX, ClosedGap, Closure
+from gateway.broker.report.last_heard import LastHeard
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.ledger_writer import LedgerWriter
 from gateway.broker.report.lost_rows import LostRows
@@ -339,11 +340,11 @@ class Recorder:
         nameless = {client_id: cut for client_id, cut in outcomes.cut_off.items() if has_assigned_id(client_id)}
         if not nameless:
             return
-        heard_at = {tally.name: tally.last + self.offset_ms() for tally in outcomes.traffic.tallies.values()}
+        last_heard = LastHeard(self._ledger)
         for client_id, (topics, since) in nameless.items():
-            resumed = [topic for topic in topics if heard_at.get(topic, 0) > since + _OWN_MESSAGE_MS]
+            resumed = [topic for topic in topics if last_heard.of(topic) > since + _OWN_MESSAGE_MS]
             if resumed:
-                self.topics_replaced(client_id, resumed, max(heard_at[topic] for topic in resumed))
+                self.topics_replaced(client_id, resumed, max(map(last_heard.of, resumed)))
 
     def clients_retired(self, is_retired: Callable[[str], bool]) -> None:
         """Drop the open interruptions of the client ids that will not return."""

@@ -175,6 +175,16 @@ def test_only_a_device_that_does_not_return_after_a_crash_is_interrupted(gateway
         assert interrupted(restarted) == set()
 
 
+@pytest.mark.parametrize("client_ids", [("", ""), ("hub-a1f3", "hub-77c2")])
+def test_hub_with_many_topics_that_returns_under_another_id_after_a_restart_is_not_interrupted(gateway, client_ids):
+    sending(gateway, client_ids[0], SENSORS, keep_alive=120)
+    gateway.stop()
+    with VirtualGateway(gateway.folder, beside=gateway) as restarted:
+        sending(restarted, client_ids[1], SENSORS)
+        time.sleep(160)
+        assert interrupted(restarted) == set()
+
+
 def started_after_a_crash(gateway):
     data, at_crash = gateway.folder / "data", gateway.folder / "at_crash"
     shutil.copytree(data, at_crash, ignore=shutil.ignore_patterns("*.sock"))
@@ -199,6 +209,13 @@ def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):
 def test_client_with_a_topic_for_each_message_is_interrupted_under_their_prefix(gateway):
     sending(gateway, "scanner", [f"scans/{number}" for number in range(1001)]).close()
     assert interrupted(gateway) == {"scans/#"}
+
+
+def test_interruption_under_a_prefix_ends_when_its_client_without_an_id_returns(gateway):
+    sending(gateway, "", [f"scans/{number}" for number in range(1001)]).close()
+    assert interrupted(gateway) == {"scans/#"}
+    sending(gateway, "", ["scans/1001"])
+    assert interrupted(gateway) == set()
 
 
 @pytest.mark.parametrize("length", [300, 1100])

@@ -13,6 +13,7 @@ from gateway.broker.core.model.outcomes import CUT_OFF_MAX
 from gateway.broker.core.model.session import Connection, Route, Session
 from gateway.broker.core.model.traffic import at_most, source_name
 from gateway.common.base.line_protocol import stored_topic
+from gateway.common.base.source_tags import SPARKPLUG
 
 FEW_NAMES: Final = 32  # each client has room for so many
 CLIENT_NAMES_MAX: Final = 1000  # a client with more probably has a new topic for each message
@@ -59,7 +60,7 @@ def _sources_after_restart(connection: Connection) -> list[str]:
 
 def _plain(sources: list[str]) -> list[str]:
     """A Sparkplug node has interruptions of its own, also while it sends without a birth."""
-    return [source for source in sources if not source.startswith("spBv1.0/")]
+    return [source for source in sources if not source.startswith(SPARKPLUG)]
 
 
 def _can_be_cut_off(connection: Connection) -> bool:
