@@ -27,7 +27,7 @@ from gateway.common.status.drop_reasons import EXPIRED, QUEUE_FULL
 
 NAMES: Final = ["direct", "device", "application"]  # by path
 BUFFER_MS: Final = 20  # the longest wait of an upgraded QoS 0 message
-OUTPUT_MS: Final = 100  # the longest wait for an output
+OUTPUT_MS: Final = 150  # the longest wait for an output; a third of the longest hold of a PUBACK
 OUTPUT_BYTES_MAX: Final = 16_384  # a larger message is a batch of its own, and may be sent in several parts
 
 
@@ -110,7 +110,7 @@ def output_due(core: Core, message: Message) -> i64:
     if message.is_awaited or not message.arrived_at or message.is_copy or message.size > OUTPUT_BYTES_MAX:
         return 0
     if core.limits.shares_commits and message.commit_due_at:  # leave most of the time to the database
-        return message.arrived_at + min((message.commit_due_at - message.arrived_at) // 4, OUTPUT_MS)
+        return message.arrived_at + min((message.commit_due_at - message.arrived_at) // 3, OUTPUT_MS)
     return message.arrived_at + OUTPUT_MS
 
 

@@ -573,9 +573,9 @@ def test_messages_that_were_buffered_when_the_connection_broke_are_sent_again() 
 @pytest.mark.parametrize(
     ("fields", "due"),
     [
-        ({}, 5100),
-        ({"commit_due_at": 5200}, 5050),
-        ({"commit_due_at": 9000}, 5100),
+        ({}, 5150),
+        ({"commit_due_at": 5300}, 5100),
+        ({"commit_due_at": 9000}, 5150),
         ({"arrived_at": 0}, 0),
         ({"size": 16_385}, 0),
         ({"is_awaited": True}, 0),
