@@ -46,7 +46,7 @@ def add_outputs(laptop, name, postgresql, influxdb):
     common = f"--user {USER} --password-file password --topic 'inputs/#'"
     warnings = []
     for output, words in (
-        ("table", f"postgresql table {postgresql}/plant"),
+        ("table", f"postgresql table {postgresql}/plant?sslmode=disable"),
         ("history", f"influxdb history {influxdb} --database plant"),
     ):
         added = laptop.attempt(f"--gateway {name} output add {words} {common}")

@@ -29,7 +29,8 @@ class Historian(Postgres):
         ip(f"address del {DATABASE}/24 dev switch-a")
 
     def add_output(self, api, database="plant"):
-        output = {"name": OUTPUT, "type": "postgresql", "url": f"postgresql://{DATABASE}:{self.port}/{database}"}
+        url = f"postgresql://{DATABASE}:{self.port}/{database}?sslmode=disable"
+        output = {"name": OUTPUT, "type": "postgresql", "url": url}
         output |= {"user": USER, "password": PASSWORD, "topics": ["plant/#", "inputs/#"]}
         api.call("POST", "/outputs", output=output)
 
