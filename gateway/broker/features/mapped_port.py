@@ -78,7 +78,7 @@ class MappedNodePort:
         """Record the session of a claimed node, before its NBIRTH. ``will`` is published if a real node appears."""
         core = self._core
         node = core.nodes.by_key[key]
-        node.set_mapped_will(bd_seq, will)
+        node.begin_mapped_session(bd_seq, will, core.limits.mappings)
         core.open_commit.put_state_row(MAPPED_KEY + key, b"%d" % bd_seq)
         core.commit_lazily(now)
 

@@ -119,6 +119,35 @@ def test_the_end_of_a_node_that_is_back_at_once_spares_the_new_elements_of_its_a
     assert values(plant, "Speed") == [1, None, 2]
 
 
+@pytest.mark.parametrize("lead_ms", [0, 90_000, -90_000])
+def test_a_device_that_a_rebirth_leaves_out_is_ended(plant, lead_ms):
+    robot = Node(plant, lead_ms)
+    robot.connect(Speed=1)
+    for device in ("Reborn", "Sending", "Gone"):
+        robot.send("DBIRTH", device, **{device: 1})
+    robot.send("NBIRTH", bdSeq=robot.session, Speed=2)
+    robot.send("DBIRTH", "Reborn", Reborn=2)
+    robot.send("DDATA", "Sending", Sending=2)
+    time.sleep(2 * RETURN_MS / 1000)
+    assert [values(plant, name) for name in ("Speed", "Reborn", "Sending")] == [[1, 2]] * 3
+    assert values(plant, "Gone") == [1, None]
+    robot.send("NBIRTH", bdSeq=robot.session, Speed=3)
+    time.sleep(2 * RETURN_MS / 1000)
+    robot.send("DBIRTH", "Gone", Gone=3)
+    assert values(plant, "Gone") == [1, None, 3]
+
+
+def test_a_removed_mapping_ends_no_series_that_the_database_never_had(plant):
+    plant.gateway.run("mapping add meters --topic 'plant/+' --group plant --node meters --device '{2}'")
+    meter = plant.gateway.wire("meter")
+    for kwh in (1, 2):
+        meter.publish_done("plant/a", json.dumps({"kwh": kwh}).encode())
+        time.sleep(10)
+    plant.gateway.run("mapping remove meters")
+    time.sleep(10)
+    assert values(plant, "kwh") == [1, 2]
+
+
 def test_a_buffered_hour_lies_between_the_death_and_the_birth(plant):
     robot = Node(plant)
     robot.connect(Speed=1)

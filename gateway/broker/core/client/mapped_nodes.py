@@ -25,8 +25,13 @@ def repeats_plain_values(core: Core, session: Session, topic: str) -> bool:
     filters = [*session.subscriptions, *session.policy.declared_filters()]
     if any(covers(own, topic) and _names_node(own) for own in filters):
         return False
-    plain_filters = [plain for plain, nodes in core.limits.mappings if covers(nodes, topic)]
+    # The death of a node follows the removal of its mapping, and must not end series that the session never had.
+    plain_filters = _plain_filters(core.limits.mappings, topic) or _plain_filters(node.mappings, topic)
     return len(plain_filters) > 0 and all(_takes_all(session, filters, plain) for plain in plain_filters)
+
+
+def _plain_filters(mappings: list[tuple[str, str]], topic: str) -> list[str]:
+    return [plain for plain, nodes in mappings if covers(nodes, topic)]
 
 
 def _names_node(filter: str) -> bool:

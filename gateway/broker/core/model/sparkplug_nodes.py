@@ -184,6 +184,7 @@ class Node:
         self.outdated: bool = False  # the primary host has earlier births of it
         self.mapped: bool = False  # the gateway itself publishes for it, until a client does
         self.will: bytes = b""  # the NDEATH of a mapped node that is online
+        self.mappings: list[tuple[str, str]] = []  # ``Limits.mappings`` when its last mapped session began
 
     def births_at(self, device: str, offset: int) -> "list[tuple[NodeTopic, Birth]]":
         """Return the NBIRTH that was current at a log offset, and the device's DBIRTH if one had followed it."""
@@ -473,9 +474,10 @@ class Node:
         self.claim_for_mapping()
         self.birth_timestamp = self.previous_timestamp = -1
 
-    def set_mapped_will(self, bd_seq: i64, will: bytes) -> None:
+    def begin_mapped_session(self, bd_seq: i64, will: bytes, mappings: list[tuple[str, str]]) -> None:
         self.bd_seq = bd_seq
         self.will = will
+        self.mappings = mappings
 
     def accept_mapped_birth(self, connection: BaseConnection | None) -> None:
         self.connection = connection

@@ -1,7 +1,7 @@
 """End the series of a Sparkplug node or device at its death, and take them up again at its birth.
 
 The time of each end is stored until the next birth. A node that the gateway's own restart has cut off is ended only if
-it does not return, so a restart adds no row.
+it does not return, so a restart adds no row. Likewise, a device is ended if it does not follow its node's new birth.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from gateway.broker.services.series.end_messages import EndMessage
 
 ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end
-RETURN_MS: Final = 60_000  # that a node has after the gateway's start
+RETURN_MS: Final = 60_000  # that a node has after the gateway's start, and a device after its node's birth
 QUICK_RETURN_S: Final = 0.5  # an end waits so long, since a birth that follows at once may be dated before it
 
 
@@ -56,9 +56,12 @@ class Deaths:
         self._waiting: deque[Life | _Death | Vanished] = deque(maxlen=WAITING_MAX)  # each Life is a birth
         self._task: asyncio.Task[None] | None = None
         self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
+        self._node_births: dict[str, tuple[int, Life]] = {}  # by topic, the earliest first: when its devices are due
 
     def run(self) -> None:
         news = self._port.take_lives()
+        if news or self._node_births:
+            news += self._left_out_devices(news)
         if self._return_by and self._context.turn.now() >= self._return_by:
             self._return_by = 0
             news += self._absent_nodes()
@@ -77,6 +80,22 @@ class Deaths:
         if isinstance(news, Vanished) or news.is_birth:
             return news
         return _Death(news, {birth.topic: self._port.array_elements(birth.topic) for birth in news.births})
+
+    def _left_out_devices(self, news: list[Life | Vanished]) -> list[Life]:
+        """Note the nodes' births, and return a death for each device that is overdue after one."""
+        now = self._context.turn.now()
+        for life in news:
+            if isinstance(life, Life) and life.is_birth and life.births[-1].of_node:
+                self._node_births.pop(life.topic, None)
+                self._node_births[life.topic] = (now + RETURN_MS, life)
+        deaths: list[Life] = []
+        while self._node_births:
+            due, born = next(iter(self._node_births.values()))
+            if now < due:
+                break
+            del self._node_births[born.topic]
+            deaths += self._port.left_out_devices(born)
+        return deaths
 
     def _absent_nodes(self) -> list[Life]:
         """Return a death for each node that has not returned since the start, and forget the nodes that are gone."""
