@@ -220,6 +220,16 @@ def test_a_bad_row_or_a_gap_ends_a_duration(shared_databases, kind, partitioned)
     assert server.query("SELECT name, machine FROM forebay_values_catalog") == [("speed", None)]
 
 
+@pytest.mark.parametrize(("cause", "is_complete"), [("gateway_down", True), ("quota", False)])
+def test_a_steady_value_holds_again_from_the_birth_that_ends_the_gap_of_a_stop(postgresql, cause, is_complete):
+    with prepared(postgresql) as client:
+        client.write([at(10), at(60)])
+        client.write_facts(
+            FactBatch("", [], [gap(50, 60, cause=cause)], None, Complete(WRITER, T, T + 400_000, WRITER))
+        )
+    assert [durations(postgresql, second, second)[1] for second in (40, 55, 300)] == [True, False, is_complete]
+
+
 def test_a_line_has_only_the_gaps_under_its_name_and_its_latest_completeness(postgresql):
     with prepared(postgresql) as client:
         client.write(of_gateway([at(0)], "south"))

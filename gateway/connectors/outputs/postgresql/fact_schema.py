@@ -7,7 +7,7 @@ only what the reader may select anyway. ``HOME`` stands for the schema of the va
 
 from typing import Final
 
-from gateway.common.status.report import FAILING_TAGS, MISSED_POLLS, PAUSED
+from gateway.common.status.report import FAILING_TAGS, GATEWAY_DOWN, MISSED_POLLS, PAUSED
 from gateway.connectors.outputs.postgresql.names import HOME, Names
 from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS, last_rows, readings_of_tag
 from gateway.connectors.outputs.postgresql.set_schema import has_sets
@@ -145,7 +145,7 @@ def _catalog(names: Names, tags: str, last_unit: str) -> str:
 def _durations(names: Names, readings: str) -> str:
     """The report widens each gap by a second at both ends, which the function takes off again.
 
-    Nothing arrives during an interruption, so a value from its last second is the first one after it.
+    Nothing arrives during an interruption or a stop, so a value from its last second is the first one after it.
     """
     return f"""\
 CREATE OR REPLACE FUNCTION {names.durations}(
@@ -158,8 +158,8 @@ WITH readings AS MATERIALIZED (
 {readings}
     ) AS found) AS ordered WHERE next IS NULL OR next > $4
 ), holes AS MATERIALIZED (
-    SELECT since, since + interval '1 second' AS first, CASE kind
-        WHEN 'gap' THEN coalesce(until, 'infinity') - interval '1 second'
+    SELECT since, since + interval '1 second' AS first, CASE
+        WHEN kind = 'gap' AND cause <> '{GATEWAY_DOWN}' THEN coalesce(until, 'infinity') - interval '1 second'
         ELSE greatest(coalesce(until, 'infinity') - interval '2 seconds', since + interval '1 second') END AS last
     FROM {names.gaps}
     WHERE gateway = $1 AND NOT filled AND cause NOT IN {_KEEP_VALUES}
