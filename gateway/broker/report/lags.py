@@ -1,4 +1,4 @@
-"""Find the times that the values of a gap may have, if their source dates them long before their arrival.
+"""Find the times that the values of a gap or an interruption may have, if they are dated long before their arrival.
 
 A lost message often cannot be read any more, so its source's lags of that hour stand for it. They are recorded as
 intervals that cover both the arrivals and the values' times, so that a report on either finds them.
@@ -44,13 +44,22 @@ class RecordedLags:
 
     def measured(self, gap: Gap) -> list[Measured]:
         """Return one period for each source that had a lag during a gap."""
-        if self._is_empty or gap.id == INTERRUPTIONS or gap.cause == MISDATED:  # there, the gateway's clock was off
+        if self._is_empty or gap.cause == MISDATED:  # there, the gateway's clock was off
             return []
+        if gap.id == INTERRUPTIONS:
+            return self._of_interruption(gap)
         periods: dict[str, Measured] = {}
         for one in self._parts(gap):
             known = periods.get(one.source, one)
             periods[one.source] = Measured(one.source, min(known.first, one.first), max(known.last, one.last))
         return sorted(periods.values())
+
+    def _of_interruption(self, gap: Gap) -> list[Measured]:
+        """Only a source's least lag at the beginning counts, since the greater ones come from its buffer afterwards."""
+        firsts: dict[str, int] = {}
+        for source, first, _last in self._parts(gap._replace(last=gap.first)):
+            firsts[source] = max(first, firsts.get(source, first))
+        return sorted(Measured(source, first, gap.last) for source, first in firsts.items())
 
     def _parts(self, gap: Gap) -> Iterator[Measured]:
         for source, lag_ms, intervals in self._by_source.overlapping(gap.source):

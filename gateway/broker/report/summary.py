@@ -59,6 +59,7 @@ from gateway.common.status.report import (
     FilledRow,
     GapRow,
     InterruptionRow,
+    MeasuredRow,
     Report,
     Totals,
 )
@@ -391,11 +392,8 @@ class _Summary:
         for rejection in self.records.state.rejections if gap.cause == REJECTED else ():
             if gap.source in rejection.sources and rejection.first <= gap.last and rejection.last >= gap.first:
                 row["client_id"], row["detail"] = rejection.client_id, rejection.why
-        if measured := self.records.lags.measured(gap):
-            row["measured"] = [
-                {"source": shown_source(source), "from": max(since - PADDING_MS, 0), "to": until + PADDING_MS}
-                for source, since, until in measured
-            ]
+        if measured := self._measured_rows(gap):
+            row["measured"] = measured
         if gap.cause == MISDATED:
             errors = [one for one in self.records.state.clock_errors if one.first <= gap.last and one.last >= gap.first]
             if errors:
@@ -405,6 +403,12 @@ class _Summary:
                     row["restored_after_ms"] = largest.restored_after_ms
                     row["from"] -= largest.restored_span_ms
         return row
+
+    def _measured_rows(self, gap: Gap) -> list[MeasuredRow]:
+        return [
+            {"source": shown_source(source), "from": max(since - PADDING_MS, 0), "to": until + PADDING_MS}
+            for source, since, until in self.records.lags.measured(gap)
+        ]
 
     def _filled_rows(self, selected: list[Destination]) -> list[FilledRow]:
         names = {destination.id: destination.name for destination in selected}
@@ -436,6 +440,8 @@ class _Summary:
         }
         if is_planned:
             row["planned"] = True
+        if measured := self._measured_rows(gap):
+            row["measured"] = measured
         return row
 
 

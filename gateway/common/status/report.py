@@ -184,7 +184,8 @@ InterruptionRow = TypedDict(
         "cause": str,
         "ongoing": bool,
         "planned": NotRequired[bool],  # it is a pause, or lies within one
-        "machines": NotRequired[list[str]],  # as for a gap
+        "measured": NotRequired[list[MeasuredRow]],  # as for a gap
+        "machines": NotRequired[list[str]],
         "common_names": NotRequired[list[str]],  # of those, as the list of sources has them
         "labels": NotRequired[dict[str, str]],
         "event": NotRequired[str],

@@ -57,6 +57,32 @@ def test_period_of_a_lost_value_is_incomplete_until_it_is_resent(tmp_path, loss)
         assert verdict_at(measured, "hall/logger") != "incomplete"
 
 
+@pytest.mark.parametrize(("behind_s", "backfills", "earlier_s"), [(0, False, 0), (120, False, 131), (0, True, 66)])
+def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, behind_s, backfills, earlier_s):
+    def send(device, lag_s):
+        payload = {"n": 1, "timestamp": gateway.machine.utc_ms - 1000 * lag_s}
+        device.publish_done("hall/press", json.dumps(payload).encode())
+
+    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"')
+    database = Database()
+    with virtual_outputs(lambda *_: [database]), VirtualGateway(tmp_path) as gateway:
+        gateway.run("output add influxdb db http://db.invalid --database plant -t 'hall/#'")
+        gateway.machine.skip(3600 - gateway.machine.utc_ms // 1000 % 3600)  # lags are noted by the hour
+        press = gateway.wire("press")
+        for _ in range(10):
+            time.sleep(30)
+            send(press, behind_s)
+        died_at = gateway.machine.utc_ms
+        press.close()
+        time.sleep(900)
+        press = gateway.wire("press")
+        for lag_s in range(840, -1, -60) if backfills else [behind_s]:
+            send(press, lag_s)
+        time.sleep(80)
+    since = min(gap.since for batch in database.facts for gap in batch.gaps if gap.cause == "connection")
+    assert (died_at - since) / 1000 == pytest.approx(earlier_s, abs=3)
+
+
 def test_lost_message_that_only_repeats_an_old_value_leaves_the_past_complete(tmp_path):
     def send():
         now = gateway.machine.utc_ms

@@ -73,19 +73,22 @@ def _without_ids(report: Report, writer: str, records: Records, settings: Settin
     for gap in report["gaps"]:
         lasts = gap["messages"] is None and gap["to"] - PADDING_MS == report["to"]
         yield from (fact._replace(messages=gap["messages"]) for fact in for_each_machine(gap, GAP, not lasts))
-        for measured in gap.get("measured", ()):
-            of_values = gap.copy()
-            of_values["source"], of_values["from"], of_values["to"] = (
-                measured["source"],
-                measured["from"],
-                measured["to"],
-            )
+        for of_values in _by_values_times(gap):
             yield from for_each_machine(of_values, GAP, not lasts)
     for filled in report.get("filled", ()):
         facts = for_each_machine(filled, GAP, has_ended=True)
         yield from (fact._replace(messages=filled["messages"], is_filled=True) for fact in facts)
     for interruption in report["interruptions"]:
-        yield from for_each_machine(interruption, INTERRUPTION, not interruption["ongoing"])
+        for row in (interruption, *_by_values_times(interruption)):
+            yield from for_each_machine(row, INTERRUPTION, not interruption["ongoing"])
+
+
+def _by_values_times(row: GapRow | InterruptionRow) -> Iterator[GapRow | InterruptionRow]:
+    """Yield a copy for each source whose values are dated long before their arrival."""
+    for measured in row.get("measured", ()):
+        copy = row.copy()
+        copy["source"], copy["from"], copy["to"] = measured["source"], measured["from"], measured["to"]
+        yield copy
 
 
 def changes(told: set[Gap] | None, gaps: set[Gap], everything: Sweep) -> list[Gap | Sweep]:
