@@ -22,7 +22,7 @@ def graph():
 def test_the_front_door_lists_only_what_others_import_and_has_not_grown(graph):
     contracts = configparser.ConfigParser()
     contracts.read(ROOT / ".importlinter")
-    lines = contracts["importlinter:contract:front-door"]["ignore_imports"].split("\n")
+    lines = contracts["importlinter:contract:front-door"]["ignored_imports"].split("\n")
     listed = [line.rpartition(" ")[2] for line in lines if line]
     assert len(listed) == MODULES_MAX
     assert [
