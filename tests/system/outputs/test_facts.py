@@ -230,6 +230,14 @@ def test_a_steady_value_holds_again_from_the_birth_that_ends_the_gap_of_a_stop(p
     assert [durations(postgresql, second, second)[1] for second in (40, 55, 300)] == [True, False, is_complete]
 
 
+def test_a_steady_value_of_one_of_many_nodes_holds_again_before_the_last_node_is_back(postgresql):
+    gaps = [gap(50, 170, cause="gateway_down", topic="spBv1.0/plant/+/#"), gap(50, 60, kind=INTERRUPTION, id=2)]
+    with prepared(postgresql) as client:
+        client.write([at(10), at(60)])
+        client.write_facts(FactBatch("", [], gaps, None, Complete(WRITER, T, T + 400_000, WRITER)))
+    assert [durations(postgresql, second, second)[1] for second in (40, 55, 300)] == [True, False, True]
+
+
 def test_a_line_has_only_the_gaps_under_its_name_and_its_latest_completeness(postgresql):
     with prepared(postgresql) as client:
         client.write(of_gateway([at(0)], "south"))

@@ -146,6 +146,7 @@ def _durations(names: Names, readings: str) -> str:
     """The report widens each gap by a second at both ends, which the function takes off again.
 
     Nothing arrives during an interruption or a stop, so a value from its last second is the first one after it.
+    The stop of many Sparkplug nodes is one gap until the last node is back, so their own interruptions count instead.
     """
     return f"""\
 CREATE OR REPLACE FUNCTION {names.durations}(
@@ -163,6 +164,7 @@ WITH readings AS MATERIALIZED (
         ELSE greatest(coalesce(until, 'infinity') - interval '2 seconds', since + interval '1 second') END AS last
     FROM {names.gaps}
     WHERE gateway = $1 AND NOT filled AND cause NOT IN {_KEEP_VALUES}
+        AND NOT (cause = '{GATEWAY_DOWN}' AND topic ~ '^spBv1.0/')
         AND since <= $5 AND coalesce(until, 'infinity') >= (SELECT min(time) FROM readings) AND $2 ~ source_pattern
 ), judged AS MATERIALIZED (
     SELECT *, quality = 192 AS is_good, greatest(time, $4) AS start,
