@@ -74,10 +74,10 @@ class Site:
         return [int(json.loads(line)["payload"]) for line in lines]
 
     def state(self) -> list[object]:
-        lines = ("config show store.max_bytes", "config show listeners.ws", "user list")
-        shown = [json.loads(self.cli(f"{line} --json")) for line in lines]
+        shown = [json.loads(self.cli(f"config show {key} --json")) for key in ("store.max_bytes", "listeners.ws")]
+        users = [(row["user"], row["role"], row["password"]) for row in json.loads(self.cli("user list --json"))]
         settings = tomllib.loads(ssh(self.gateway, "cat /etc/forebay/forebay.toml"))
-        return [*shown, settings, ssh(self.gateway, DHCP_IDENTITY)]
+        return [*shown, users, settings, ssh(self.gateway, DHCP_IDENTITY)]
 
     def install(self) -> None:
         self.cli(f"update install {self.bundle} --reboot")
