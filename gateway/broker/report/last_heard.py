@@ -3,6 +3,7 @@
 from typing import final
 
 from gateway.broker.report.ledger import Ledger
+from gateway.common.base.acl import covers
 
 
 @final
@@ -15,5 +16,4 @@ class LastHeard:
         """Return UTC ms, or 0 if not since the start. A filter such as radio/# stands for a client's many topics."""
         if not source.endswith("#"):
             return self._by_source.get(source, 0)
-        prefix = source.removesuffix("#")
-        return max((at for name, at in self._by_source.items() if name.startswith(prefix)), default=0)
+        return max((at for name, at in self._by_source.items() if covers(source, name)), default=0)

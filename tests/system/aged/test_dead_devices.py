@@ -175,7 +175,7 @@ def test_only_a_device_that_does_not_return_after_a_crash_is_interrupted(gateway
         assert interrupted(restarted) == set()
 
 
-@pytest.mark.parametrize("client_ids", [("", ""), ("hub-a1f3", "hub-77c2")])
+@pytest.mark.parametrize("client_ids", [("", ""), ("", "hub-77c2"), ("hub-a1f3", "hub-77c2")])
 def test_hub_with_many_topics_that_returns_under_another_id_after_a_restart_is_not_interrupted(gateway, client_ids):
     sending(gateway, client_ids[0], SENSORS, keep_alive=120)
     gateway.stop()

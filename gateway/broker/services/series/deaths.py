@@ -32,6 +32,11 @@ class _Death(NamedTuple):
     arrays: dict[str, dict[str, list[Value]]]  # the last elements of its arrays, by birth's topic and by metric
 
 
+class _NodeBirth(NamedTuple):
+    life: Life
+    devices_due_at: int  # monotonic ms
+
+
 def _note_returns(waiting: Iterable[Life | _Death | Vanished]) -> None:
     """Give each death the births that follow it."""
     open_deaths: dict[str, Life] = {}  # by the topic of each birth that they end
@@ -56,12 +61,15 @@ class Deaths:
         self._waiting: deque[Life | _Death | Vanished] = deque(maxlen=WAITING_MAX)  # each Life is a birth
         self._task: asyncio.Task[None] | None = None
         self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
-        self._node_births: dict[str, tuple[int, Life]] = {}  # by topic, the earliest first: when its devices are due
+        self._node_births: dict[str, _NodeBirth] = {}  # by topic, the earliest first
+        self._devices_due_at = 0  # no devices are due before this time; 0 = no birth waits
 
     def run(self) -> None:
         news = self._port.take_lives()
-        if news or self._node_births:
-            news += self._left_out_devices(news)
+        if news:
+            self._note_node_births(news)
+        if self._devices_due_at and self._context.turn.now() >= self._devices_due_at:
+            news += self._left_out_devices()
         if self._return_by and self._context.turn.now() >= self._return_by:
             self._return_by = 0
             news += self._absent_nodes()
@@ -81,20 +89,26 @@ class Deaths:
             return news
         return _Death(news, {birth.topic: self._port.array_elements(birth.topic) for birth in news.births})
 
-    def _left_out_devices(self, news: list[Life | Vanished]) -> list[Life]:
-        """Note the nodes' births, and return a death for each device that is overdue after one."""
-        now = self._context.turn.now()
+    def _note_node_births(self, news: list[Life | Vanished]) -> None:
+        due_at = self._context.turn.now() + RETURN_MS
         for life in news:
             if isinstance(life, Life) and life.is_birth and life.births[-1].of_node:
                 self._node_births.pop(life.topic, None)
-                self._node_births[life.topic] = (now + RETURN_MS, life)
+                self._node_births[life.topic] = _NodeBirth(life, due_at)
+                self._devices_due_at = self._devices_due_at or due_at
+
+    def _left_out_devices(self) -> list[Life]:
+        """Return a death for each device that is overdue after its node's birth."""
+        now = self._context.turn.now()
         deaths: list[Life] = []
         while self._node_births:
-            due, born = next(iter(self._node_births.values()))
-            if now < due:
-                break
-            del self._node_births[born.topic]
-            deaths += self._port.left_out_devices(born)
+            first = next(iter(self._node_births.values()))
+            if now < first.devices_due_at:
+                self._devices_due_at = first.devices_due_at
+                return deaths
+            del self._node_births[first.life.topic]
+            deaths += self._port.left_out_devices(first.life)
+        self._devices_due_at = 0
         return deaths
 
     def _absent_nodes(self) -> list[Life]:
