@@ -20,7 +20,8 @@ from gateway.broker.services.alarms import channels, survey
 from gateway.broker.services.alarms import service as alarm_service
 from gateway.broker.services.backlog import service as backlog_service
 from gateway.broker.services.facts import feed
-from gateway.broker.services.resend import history_source, rescue
+from gateway.broker.services.resend import current_values, history_source, rescue
+from gateway.broker.services.series import deaths
 from gateway.broker.services.series import service as series_service
 from gateway.broker.services.uplink import connect, saved_state
 from gateway.broker.store.sqlite import Store
@@ -61,6 +62,8 @@ class VirtualMachine(contextlib.ExitStack):
             (status, "ntp_synchronised", lambda: self.is_synchronised),
             (backlog_service, "in_thread", _at_once),
             (certificate_watch, "in_thread", _at_once),
+            (current_values, "in_thread", _at_once),
+            (deaths, "in_thread", _at_once),
             (feed, "in_thread", _at_once),
             (keeper, "in_thread", _at_once),
             (history_source, "in_thread", _at_once),
