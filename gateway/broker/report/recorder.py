@@ -18,7 +18,8 @@ from gateway.broker.core.model.outcomes import (
 from gateway.broker.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Event
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.machines import sources
-from gateway.broker.report import absentees, awaited, misdated, stops
+from gateway.broker.report import awaited, misdated, stops
+from gateway.broker.report.absentees import Absentees
 from gateway.broker.report.clock_steps import ClockSteps
 from gateway.broker.report.closures import IGNORED_MAX, ClosedGap, Closure
 from gateway.broker.report.last_heard import LastHeard
@@ -145,6 +146,7 @@ class Recorder:
         self._writer = LedgerWriter(ledger, self._queues)
         self._unchecked: list[int] = []  # the sids that ``tick`` has yet to check in this round
         _guarded(lambda self: self._resume(previous, era))(self)
+        self._absentees = Absentees(ledger)
         port.state.before_commit = self._write_urgent
         port.state.judge = self._reader.judge
 
@@ -482,7 +484,7 @@ class Recorder:
             misdated.record_polls(self._ledger, self.polled_topics, self.undated_topics, step)
         misdated.record_deliveries(self._ledger)
         self._stops.tick(self._ledger.pending, self._ledger.now(), self._ledger.utc())
-        absentees.follow(self._ledger, self._ledger.now() - self._started)
+        self._absentees.follow(self._ledger.now() - self._started)
         self._clock.missed = self._clock.missed._replace(ms=0)
         self.traffic.tick(self._ledger.now(), self._port.offset_ms())
         self._clock.follow_synchronisation()

@@ -175,14 +175,32 @@ def test_only_a_device_that_does_not_return_after_a_crash_is_interrupted(gateway
         assert interrupted(restarted) == set()
 
 
+@pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize("client_ids", [("", ""), ("", "hub-77c2"), ("hub-a1f3", "hub-77c2")])
-def test_hub_with_many_topics_that_returns_under_another_id_after_a_restart_is_not_interrupted(gateway, client_ids):
+def test_hub_with_many_topics_that_returns_under_another_id_is_not_interrupted(gateway, client_ids, has_crashed):
     sending(gateway, client_ids[0], SENSORS, keep_alive=120)
-    gateway.stop()
-    with VirtualGateway(gateway.folder, beside=gateway) as restarted:
-        sending(restarted, client_ids[1], SENSORS)
-        time.sleep(160)
+    time.sleep(70)
+    with started_after_a_crash(gateway) if has_crashed else started_after_a_stop(gateway) as restarted:
+        sending(restarted, client_ids[1], SENSORS[:3], keep_alive=120)
+        time.sleep(140)
         assert interrupted(restarted) == set()
+
+
+@pytest.mark.parametrize(("has_crashed", "expected"), [(False, set(SENSORS)), (True, {"radio/#"})])
+@pytest.mark.parametrize("neighbour_id", ["neighbour", ""])
+def test_neighbour_under_the_prefix_of_a_dead_hub_is_not_its_return(gateway, neighbour_id, has_crashed, expected):
+    sending(gateway, "hub", SENSORS, keep_alive=120)
+    sending(gateway, neighbour_id, ["radio/other"], keep_alive=120)
+    time.sleep(70)
+    with started_after_a_crash(gateway) if has_crashed else started_after_a_stop(gateway) as restarted:
+        sending(restarted, neighbour_id, ["radio/other"], keep_alive=120)
+        time.sleep(140)
+        assert interrupted(restarted) == expected
+
+
+def started_after_a_stop(gateway):
+    gateway.stop()
+    return VirtualGateway(gateway.folder, beside=gateway)
 
 
 def started_after_a_crash(gateway):

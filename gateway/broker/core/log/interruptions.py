@@ -28,7 +28,7 @@ def disconnected(core: Core, connection: Connection, session: Session, clean: bo
         return
     since = int(connection.last_packet_at + core.arrivals.offset_ms)
     if core.stopping:
-        topics = _sources_after_restart(connection)
+        topics = _plain(sources_of(core, connection)) if _is_expected_after_restart(connection) else []
         if topics and len(outcomes.left_at_stop) < CUT_OFF_MAX:
             outcomes.left_at_stop[session.client_id] = (topics, since)
         return
@@ -40,10 +40,13 @@ def disconnected(core: Core, connection: Connection, session: Session, clean: bo
 
 
 def connected_publishers(core: Core) -> dict[str, list[str]]:
-    """Return the sources that must return after a crash, by client id."""
+    """Return the sources that must return after a crash, by client id. Each save has them, so they are few."""
     found: dict[str, list[str]] = {}
     for client_id, session in core.sessions.items():
-        topics = [] if session.connection is None else _sources_after_restart(session.connection)
+        connection = session.connection
+        if connection is None or not _is_expected_after_restart(connection):
+            continue
+        topics = at_most(_plain(list(_all_sources(connection))), FEW_NAMES)
         if topics:
             found[client_id] = topics
             if len(found) >= CUT_OFF_MAX:
@@ -51,11 +54,9 @@ def connected_publishers(core: Core) -> dict[str, list[str]]:
     return found
 
 
-def _sources_after_restart(connection: Connection) -> list[str]:
-    """Return the sources for which a connection's client is expected back."""
-    if connection.nodes or connection.is_input or not _can_be_cut_off(connection) or not _is_awaited(connection):
-        return []
-    return at_most(_plain(list(_all_sources(connection))), FEW_NAMES)
+def _is_expected_after_restart(connection: Connection) -> bool:
+    is_plain_device = not connection.nodes and not connection.is_input and _can_be_cut_off(connection)
+    return is_plain_device and _is_awaited(connection)
 
 
 def _plain(sources: list[str]) -> list[str]:
@@ -150,7 +151,8 @@ def _own_sources(connection: Connection) -> set[str]:
 
 
 def _room(core: Core) -> int:
-    cut_off = sum([len(topics) for topics, _since in core.outcomes.cut_off.values()])
+    absent = [*core.outcomes.cut_off.values(), *core.outcomes.left_at_stop.values()]
+    cut_off = sum([len(topics) for topics, _since in absent])
     connected = sum([len(one.inherited_sources) + len(one.uncached_sources) for one in core.connections])
     return ALL_NAMES_MAX - cut_off - connected
 
