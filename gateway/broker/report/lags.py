@@ -1,7 +1,8 @@
 """Find the times that the values of a gap or an interruption may have, if they are dated long before their arrival.
 
-A lost message often cannot be read any more, so its source's lags of that hour stand for it. They are recorded as
-intervals that cover both the arrivals and the values' times, so that a report on either finds them.
+A lost message often cannot be read any more, so its source's lags of that hour stand for it. For an interruption, only
+the lags count that had arrived before it. Lags are recorded as intervals that cover both the arrivals and the values'
+times, so that a report on either finds them.
 ``features/conversion/lags.py`` defines a lag.
 """
 
@@ -15,7 +16,10 @@ from gateway.common.base.acl import covers
 from gateway.common.status.report import MISDATED
 from gateway.common.util.filter_index import FilterIndex
 
-_CAUSE: Final = "lag "  # and its ms
+# The causes of the intervals. Each is followed by the lag's ms.
+_OF_HOUR: Final = "lag "
+_FROM_ARRIVAL: Final = "behind "
+_ROUNDING_MS: Final = 1000  # an interruption may seem to begin just before the arrival of its last message
 
 
 class Measured(NamedTuple):
@@ -26,42 +30,58 @@ class Measured(NamedTuple):
     last: int
 
 
-def record_lag(records: Records, source: str, lag_ms: int, hour: int) -> None:
-    """With this id and kind, no release takes the interval for a gap."""
-    key = (INTERRUPTIONS, source, f"{_CAUSE}{lag_ms}", CONFIRMED)
-    records.add(key, hour * HOUR_MS - lag_ms, (hour + 1) * HOUR_MS - 1)
+def record_lag(records: Records, source: str, lag_ms: int, arrived: int) -> None:
+    """With this id and kind, no release takes the intervals for gaps."""
+    hour_start = arrived - arrived % HOUR_MS
+    if lag_ms:
+        key = (INTERRUPTIONS, source, f"{_OF_HOUR}{lag_ms}", CONFIRMED)
+        records.add(key, hour_start - lag_ms, hour_start + HOUR_MS - 1)
+    # A device that sends seldom may die before its first message of the next hour.
+    key = (INTERRUPTIONS, source, f"{_FROM_ARRIVAL}{lag_ms}", CONFIRMED)
+    records.add(key, arrived - lag_ms - _ROUNDING_MS, hour_start + 2 * HOUR_MS - 1)
 
 
 @final
 class RecordedLags:
     def __init__(self, intervals: Mapping[Key, list[Interval]]) -> None:
-        self._by_source = FilterIndex[tuple[str, int, list[Interval]]]()
-        self._is_empty = True
-        for (_id, source, cause, _kind), found in intervals.items():
-            if cause.startswith(_CAUSE):
-                self._by_source.add(source, (source, int(cause.removeprefix(_CAUSE)), joined(found, JOIN_MS)))
-                self._is_empty = False
+        self._of_hour = _Lags(intervals, _OF_HOUR)
+        self._from_arrival = _Lags(intervals, _FROM_ARRIVAL)
 
     def measured(self, gap: Gap) -> list[Measured]:
         """Return one period for each source that had a lag during a gap."""
-        if self._is_empty or gap.cause == MISDATED:  # there, the gateway's clock was off
+        if gap.cause == MISDATED:  # there, the gateway's clock was off
             return []
         if gap.id == INTERRUPTIONS:
             return self._of_interruption(gap)
         periods: dict[str, Measured] = {}
-        for one in self._parts(gap):
+        for one in self._of_hour.parts(gap):
             known = periods.get(one.source, one)
             periods[one.source] = Measured(one.source, min(known.first, one.first), max(known.last, one.last))
         return sorted(periods.values())
 
     def _of_interruption(self, gap: Gap) -> list[Measured]:
-        """Only a source's least lag at the beginning counts, since the greater ones come from its buffer afterwards."""
+        """A source's least lag at the beginning is that of its clock. The greater ones come from old values."""
         firsts: dict[str, int] = {}
-        for source, first, _last in self._parts(gap._replace(last=gap.first)):
+        for source, first, _last in self._from_arrival.parts(gap._replace(last=gap.first)):
             firsts[source] = max(first, firsts.get(source, first))
-        return sorted(Measured(source, first, gap.last) for source, first in firsts.items())
+        return sorted(Measured(source, first, gap.last) for source, first in firsts.items() if first < gap.first)
 
-    def _parts(self, gap: Gap) -> Iterator[Measured]:
+
+@final
+class _Lags:
+    """The recorded intervals whose cause has a prefix, by source."""
+
+    def __init__(self, intervals: Mapping[Key, list[Interval]], prefix: str) -> None:
+        self._by_source = FilterIndex[tuple[str, int, list[Interval]]]()
+        self._is_empty = True
+        for (_id, source, cause, _kind), found in intervals.items():
+            if cause.startswith(prefix):
+                self._by_source.add(source, (source, int(cause.removeprefix(prefix)), joined(found, JOIN_MS)))
+                self._is_empty = False
+
+    def parts(self, gap: Gap) -> Iterator[Measured]:
+        if self._is_empty:
+            return
         for source, lag_ms, intervals in self._by_source.overlapping(gap.source):
             narrower = gap.source if source == sources.ANY or covers(source, gap.source) else source
             for interval in intervals:

@@ -78,8 +78,8 @@ class OutcomeReader:
         outcomes.rejected = []
         for topic, (first, last, values) in self._ledger.port.take_possible_doubles().items():
             self._ledger.pending.add(key_of_doubles(sources.of_topic(topic)), first, last, values)
-        for topic, lag_ms, hour in self._ledger.port.take_lags():
-            record_lag(self._ledger.pending, sources.of_topic(topic), lag_ms, hour)
+        for topic, lag_ms, arrived in self._ledger.port.take_lags():
+            record_lag(self._ledger.pending, sources.of_topic(topic), lag_ms, arrived)
         self.collected_at = utc
 
     def collect_without_drops(self, sid: int) -> int:

@@ -21,6 +21,7 @@ from gateway.values.ties.readings import TimedReading
 from gateway.values.ties.recent import NONE, Earlier
 from gateway.values.ties.reservations import BLOCK, Reservation
 
+NO_NEW_TIME: Final = 1 << 60
 SPARE_FIRST: Final = 500_000
 _SPARE_COUNT: Final = 400_000  # leaves room to count on within the millisecond
 _SPARES_PER_MESSAGE: Final = 17  # so that the samples of one batch seldom reach the spare tie of the next message
@@ -40,7 +41,7 @@ class Arrival:
         # the results, beside the tie of each reading
         self.has_ties: bool = False  # a tie other than 0 exists under one of its times, so it must carry its own
         self.possible_doubles: int = 0  # values
-        self.oldest_new_time: int = arrived  # of the readings that are no repeats
+        self.oldest_new_time: int = NO_NEW_TIME  # of the readings that are no repeats
         self.late_times: list[int] = []  # of the readings whose series have later rows
         self._memory = memory
         self._offset = offset

@@ -57,8 +57,20 @@ def test_period_of_a_lost_value_is_incomplete_until_it_is_resent(tmp_path, loss)
         assert verdict_at(measured, "hall/logger") != "incomplete"
 
 
-@pytest.mark.parametrize(("behind_s", "backfills", "earlier_s"), [(0, False, 0), (120, False, 131), (0, True, 66)])
-def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, behind_s, backfills, earlier_s):
+@pytest.mark.parametrize(
+    ("lags_before_s", "lags_after_s", "earlier_s"),
+    [
+        pytest.param([0] * 10, [0], 0, id="right clock"),
+        pytest.param([120] * 10, [120], 131, id="clock behind"),
+        pytest.param([20] * 10, [20], 33, id="clock a little behind"),
+        pytest.param([120], [120], 131, id="one message"),
+        pytest.param([120] * 10, [0], 131, id="clock set meanwhile"),
+        pytest.param([0] * 10, range(840, -1, -60), 0, id="buffer afterwards"),
+        pytest.param([86_400, *[0] * 10], [0], 0, id="one old value"),
+        pytest.param([120, 86_400, 120], [120], 131, id="one old value and a clock behind"),
+    ],
+)
+def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, lags_before_s, lags_after_s, earlier_s):
     def send(device, lag_s):
         payload = {"n": 1, "timestamp": gateway.machine.utc_ms - 1000 * lag_s}
         device.publish_done("hall/press", json.dumps(payload).encode())
@@ -69,14 +81,14 @@ def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, 
         gateway.run("output add influxdb db http://db.invalid --database plant -t 'hall/#'")
         gateway.machine.skip(3600 - gateway.machine.utc_ms // 1000 % 3600)  # lags are noted by the hour
         press = gateway.wire("press")
-        for _ in range(10):
+        for lag_s in lags_before_s:
             time.sleep(30)
-            send(press, behind_s)
+            send(press, lag_s)
         died_at = gateway.machine.utc_ms
         press.close()
         time.sleep(900)
         press = gateway.wire("press")
-        for lag_s in range(840, -1, -60) if backfills else [behind_s]:
+        for lag_s in lags_after_s:
             send(press, lag_s)
         time.sleep(80)
     since = min(gap.since for batch in database.facts for gap in batch.gaps if gap.cause == "connection")
