@@ -77,7 +77,8 @@ def list_users(cli: Invocation) -> None:
     if cli.printed_json(rows):
         return
     for row in rows:
-        rights = "unrestricted" if row.get("unrestricted") else row["role"]
+        is_unrestricted = row.get("unrestricted")  # a gateway that is not updated yet does not tell it
+        rights = "unrestricted" if is_unrestricted else row["role"]
         typer.echo(f"{row['user']} ({rights})" if rights else row["user"])
 
 

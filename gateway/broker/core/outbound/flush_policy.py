@@ -15,6 +15,7 @@ from typing import Final
 
 from mypy_extensions import i64
 
+from gateway.broker.core.model.ack_hold import HOLD_MS_MAX
 from gateway.broker.core.model.backlog import Backlog, Delivery
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import APPLICATION, BATCH_MAX, DEVICE, DIRECT
@@ -27,7 +28,7 @@ from gateway.common.status.drop_reasons import EXPIRED, QUEUE_FULL
 
 NAMES: Final = ["direct", "device", "application"]  # by path
 BUFFER_MS: Final = 20  # the longest wait of an upgraded QoS 0 message
-OUTPUT_MS: Final = 150  # the longest wait for an output; a third of the longest hold of a PUBACK
+OUTPUT_MS: Final = HOLD_MS_MAX // 3  # the longest wait for an output
 OUTPUT_BYTES_MAX: Final = 16_384  # a larger message is a batch of its own, and may be sent in several parts
 
 
