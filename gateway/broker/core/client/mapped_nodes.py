@@ -26,8 +26,9 @@ def repeats_plain_values(core: Core, session: Session, topic: str) -> bool:
     if any(covers(own, topic) and _names_node(own) for own in filters):
         return False
     # The death of a node follows the removal of its mapping, and must not end series that the session never had.
-    plain_filters = _plain_filters(core.limits.mappings, topic) or _plain_filters(node.mappings, topic)
-    return len(plain_filters) > 0 and all(_takes_all(session, filters, plain) for plain in plain_filters)
+    # If the mapping was removed during a stop, only a session that takes every topic is known to have had the values.
+    plain_filters = _plain_filters(core.limits.mappings, topic) or _plain_filters(node.mappings, topic) or ["#"]
+    return all(_takes_all(session, filters, plain) for plain in plain_filters)
 
 
 def _plain_filters(mappings: list[tuple[str, str]], topic: str) -> list[str]:

@@ -105,6 +105,8 @@ class Bridge:
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].close_tap()
         self.upgrades.tick(now)
+        if self._recorder is not None:
+            self._recorder.nodes_removed(self._port.has_lost_its_mapping)
         if now >= self._counters_at:
             self._counters_at = now + COUNTERS_MS
             self._round = self._port.nodes()
