@@ -80,20 +80,18 @@ class SeriesPort:
                 deaths.append(death_of(self._core, topic, births, utc_ms, node_ms))
         return deaths
 
-    def left_out_devices(self, born: Life) -> list[Life]:
-        """Return a death for each device that has sent neither a birth nor data since its node's last birth."""
-        source = self._core.nodes.sources.get(born.topic)
+    def left_out_devices(self, birth_topic: str, epoch: int, utc_ms: int, node_ms: int) -> list[Life]:
+        """Return a death for each device that has sent nothing live since a birth of its node."""
+        source = self._core.nodes.sources.get(birth_topic)
         if source is None or source.node.mapped:
             return []
         node = source.node
         deaths: list[Life] = []
         for device, own in node.birth_sources.items():
-            has_earlier_birth = len(own.births) > 0 and own.births[-1].ingested_utc < born.utc_ms
-            if device and has_earlier_birth and own.born_in != node.epoch:
+            has_earlier_birth = len(own.births) > 0 and own.births[-1].ingested_utc <= utc_ms
+            if device and has_earlier_birth and int(own.heard_in) < epoch:
                 topic = f"{SPARKPLUG}{node.group}/DDEATH/{node.edge}/{device}"
-                death = death_of(self._core, topic, current_births(node, device), born.utc_ms, born.node_ms)
-                if death.last_rows[own.topic] <= (born.node_ms or born.utc_ms):
-                    deaths.append(death)
+                deaths.append(death_of(self._core, topic, current_births(node, device), utc_ms, node_ms))
         return deaths
 
     def uplinks_to_gateways(self) -> list[str]:

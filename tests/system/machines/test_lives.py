@@ -137,15 +137,100 @@ def test_a_device_that_a_rebirth_leaves_out_is_ended(plant, lead_ms):
     assert values(plant, "Gone") == [1, None, 3]
 
 
-def test_a_removed_mapping_ends_no_series_that_the_database_never_had(plant):
+@pytest.mark.parametrize("age_ms", [10_000, -4000])
+def test_the_clock_of_a_device_does_not_decide_whether_a_rebirth_has_left_it_out(plant, age_ms):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    for device in ("Sending", "Gone"):
+        robot.send("DBIRTH", device, age_ms=age_ms, **{device: 1})
+    robot.send("NBIRTH", bdSeq=robot.session, Speed=2)
+    robot.send("DDATA", "Sending", age_ms=age_ms, Sending=2)
+    time.sleep(2 * RETURN_MS / 1000)
+    assert [values(plant, name) for name in ("Sending", "Gone")] == [[1, 2], [1, None]]
+
+
+@pytest.mark.parametrize("between", ["nothing", "death", "quick return", "restart"])
+def test_a_metric_that_a_new_birth_lacks_is_ended_once(plant, between):
+    robot = Node(plant)
+    robot.connect(Speed=1, Spare=1, Zones=[1], Emptied=[1])
+    robot.send("DBIRTH", "arm", Angle=1, Force=1)
+    robot.send("NDATA", Zones=[2, 2])
+    if between == "death":
+        robot.die()
+    elif between == "quick return":
+        robot.wire.close()
+        time.sleep(0.001)
+    elif between == "restart":
+        plant.gateway.stop()
+        plant.restart()
+    if between == "nothing":
+        robot.send("NBIRTH", bdSeq=robot.session, Speed=2, Emptied=[])
+    else:
+        robot.connect(Speed=2, Emptied=[])
+    for _ in range(2):
+        robot.send("DBIRTH", "arm", Angle=2)
+    assert [values(plant, name) for name in ("Spare", "Force", "Emptied/0")] == [[1, None]] * 3
+    assert values(plant, "Zones/0") == [1, 2, None]
+    assert [values(plant, name)[-1] for name in ("Speed", "Angle")] == [2, 2]
+
+
+def test_frequent_rebirths_end_only_the_device_that_they_leave_out(plant):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    robot.send("DBIRTH", "Gone", Gone=1)
+    for number in range(5):
+        robot.send("NBIRTH", bdSeq=robot.session, Speed=2)
+        robot.send("DBIRTH", "Reborn", Reborn=number)
+        time.sleep(RETURN_MS / 1000 - 7)  # the next birth of the node comes just before its devices are due
+    assert [values(plant, name) for name in ("Reborn", "Gone")] == [list(range(5)), [1, None]]
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_removed_mapping_ends_no_series_that_the_database_never_had(plant, is_stopped):
+    settings = plant.folder / "forebay.toml"
+    without_mapping = settings.read_text().replace('"plant/#", "spBv1.0/plant/#"', '"#"')
+    if is_stopped:
+        plant.restart(lambda: settings.write_text(without_mapping))
     plant.gateway.run("mapping add meters --topic 'plant/+' --group plant --node meters --device '{2}'")
     meter = plant.gateway.wire("meter")
     for kwh in (1, 2):
         meter.publish_done("plant/a", json.dumps({"kwh": kwh}).encode())
         time.sleep(10)
-    plant.gateway.run("mapping remove meters")
-    time.sleep(10)
+    if is_stopped:
+        plant.restart(lambda: settings.write_text(without_mapping))
+    else:
+        plant.gateway.run("mapping remove meters")
+    time.sleep(2 * RETURN_MS / 1000)
     assert values(plant, "kwh") == [1, 2]
+    for _ in range(2):
+        interruptions = plant.gateway.json("report")["interruptions"]
+        assert [row for row in interruptions if row["ongoing"] and row["source"] == "plant/meters"] == []
+        plant.restart()
+        time.sleep(5)
+
+
+def test_the_time_without_any_mapping_is_no_gap(plant):
+    for _ in range(2):
+        plant.gateway.run("mapping add meters --topic 'plant/+' --group plant --node meters --device '{2}'")
+        plant.gateway.wire("meter").publish_done("plant/a", json.dumps({"kwh": 1}).encode())
+        time.sleep(10)
+        plant.gateway.run("mapping remove meters")
+        time.sleep(100)
+    assert plant.gateway.json("report")["gaps"] == []
+
+
+def test_a_death_just_before_a_stop_ends_its_series(plant):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    robot.send("DBIRTH", "arm", Angle=10)
+    robot.pause_s = 0.1
+    robot.send("DDEATH", "arm")
+    plant.gateway.stop()
+    plant.restart()
+    robot.pause_s = 3
+    robot.connect(Speed=2)
+    robot.send("DBIRTH", "arm", Angle=11)
+    assert [values(plant, name) for name in ("Speed", "Angle")] == [[1, 2], [10, None, 11]]
 
 
 def test_a_buffered_hour_lies_between_the_death_and_the_birth(plant):

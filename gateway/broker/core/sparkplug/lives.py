@@ -17,6 +17,9 @@ _PROMPT_MS: Final = 250  # a connection is taken to have lived for so long after
 
 def note(core: Core, connection: Connection | None, source: NodeTopic, payload: bytes, now: i64) -> None:
     """Take a client's live message, whose fields are in ``core.nodes.scan``. ``connection`` is None for a will."""
+    birth_source = source.node.birth_sources.get(source.device) if source.device else None
+    if birth_source is not None:
+        birth_source.heard_in = source.node.epoch
     if source.kind <= DBIRTH:
         _note_birth(core, source, payload, now)
     elif source.kind >= NDEATH:
@@ -27,7 +30,11 @@ def _note_birth(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None
     utc_ms = core.utc_at(now)
     births = current_births(source.node, "") if source.kind == DBIRTH else []
     births.append(KnownBirth(source.topic, Birth(core.log.next_offset, utc_ms, payload), False))
-    core.lives.add(Life(source.topic, True, births, utc_ms, max(core.nodes.scan.timestamp, 0)))
+    life = Life(source.topic, True, births, utc_ms, max(core.nodes.scan.timestamp, 0))
+    life.epoch = int(source.node.epoch)
+    if source.births and not source.node.mapped:  # the fields of a mapping end as those of its plain topic do
+        life.replaced = KnownBirth(source.topic, source.births[-1], False)
+    core.lives.add(life)
 
 
 def _note_death(core: Core, connection: Connection | None, source: NodeTopic, now: i64) -> None:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end
 RETURN_MS: Final = 60_000  # that a node has after the gateway's start, and a device after its node's birth
 QUICK_RETURN_S: Final = 0.5  # an end waits so long, since a birth that follows at once may be dated before it
+FINISH_S: Final = 3 * QUICK_RETURN_S
 
 
 class _Death(NamedTuple):
@@ -33,18 +34,24 @@ class _Death(NamedTuple):
 
 
 class _NodeBirth(NamedTuple):
-    life: Life
+    topic: str
+    epoch: int
+    utc_ms: int
+    node_ms: int
     devices_due_at: int  # monotonic ms
 
 
 def _note_returns(waiting: Iterable[Life | _Death | Vanished]) -> None:
-    """Give each death the births that follow it."""
+    """Give each death the births that follow it. The death also ends what those births lack."""
     open_deaths: dict[str, Life] = {}  # by the topic of each birth that they end
     for news in waiting:
         if isinstance(news, _Death):
             open_deaths |= {birth.topic: news.life for birth in news.life.births}
         elif isinstance(news, Life) and (death := open_deaths.pop(news.topic, None)) is not None:
             death.next_births[news.topic] = news
+            news.replaced = None
+        elif isinstance(news, Vanished) and news.topic in open_deaths:
+            news.elements.clear()
 
 
 @final
@@ -61,26 +68,31 @@ class Deaths:
         self._waiting: deque[Life | _Death | Vanished] = deque(maxlen=WAITING_MAX)  # each Life is a birth
         self._task: asyncio.Task[None] | None = None
         self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
-        self._node_births: dict[str, _NodeBirth] = {}  # by topic, the earliest first
-        self._devices_due_at = 0  # no devices are due before this time; 0 = no birth waits
+        self._is_stopping = False
+        self._node_births: deque[_NodeBirth] = deque(maxlen=WAITING_MAX)
 
     def run(self) -> None:
         news = self._port.take_lives()
         if news:
             self._note_node_births(news)
-        if self._devices_due_at and self._context.turn.now() >= self._devices_due_at:
-            news += self._left_out_devices()
+        while self._node_births and self._context.turn.now() >= self._node_births[0].devices_due_at:
+            born = self._node_births.popleft()
+            news += self._port.left_out_devices(born.topic, born.epoch, born.utc_ms, born.node_ms)
         if self._return_by and self._context.turn.now() >= self._return_by:
             self._return_by = 0
             news += self._absent_nodes()
-        if news and not self._context.held:
+        if news and not self._context.held and not self._is_stopping:
             self._waiting.extend(map(self._with_arrays, news))
             if self._task is None or self._task.done():
                 self._task = asyncio.get_running_loop().create_task(self._work())
 
     def stop(self) -> None:
-        """The next start ends the nodes that are still dead."""
+        self._is_stopping = True
+
+    async def finish(self) -> None:
+        """Write the ends that wait. If they take too long, the next start ends the nodes that are still dead."""
         if self._task is not None:
+            await asyncio.wait([self._task], timeout=FINISH_S)
             self._task.cancel()
 
     def _with_arrays(self, news: Life | Vanished) -> Life | _Death | Vanished:
@@ -93,23 +105,7 @@ class Deaths:
         due_at = self._context.turn.now() + RETURN_MS
         for life in news:
             if isinstance(life, Life) and life.is_birth and life.births[-1].of_node:
-                self._node_births.pop(life.topic, None)
-                self._node_births[life.topic] = _NodeBirth(life, due_at)
-                self._devices_due_at = self._devices_due_at or due_at
-
-    def _left_out_devices(self) -> list[Life]:
-        """Return a death for each device that is overdue after its node's birth."""
-        now = self._context.turn.now()
-        deaths: list[Life] = []
-        while self._node_births:
-            first = next(iter(self._node_births.values()))
-            if now < first.devices_due_at:
-                self._devices_due_at = first.devices_due_at
-                return deaths
-            del self._node_births[first.life.topic]
-            deaths += self._port.left_out_devices(first.life)
-        self._devices_due_at = 0
-        return deaths
+                self._node_births.append(_NodeBirth(life.topic, life.epoch, life.utc_ms, life.node_ms, due_at))
 
     def _absent_nodes(self) -> list[Life]:
         """Return a death for each node that has not returned since the start, and forget the nodes that are gone."""
@@ -136,6 +132,7 @@ class Deaths:
             elif isinstance(news, _Death):
                 await self._end(news.life, news.arrays)
             else:
+                await self._end_lacking_metrics(news)
                 await self._take_up(news)
         except Exception as error:
             self._context.log.defect("ends of series", error)
@@ -157,6 +154,18 @@ class Deaths:
             if ending.ends and not ending.is_continued:
                 self._note(birth.topic, ending.ends[0].time)
 
+    async def _end_lacking_metrics(self, born: Life) -> None:
+        if born.replaced is None or born.topic in self._ended_at or not self._receivers():
+            return
+        from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
+        from gateway.broker.services.series.life_rows import ends_of_replaced
+
+        recorder = self._context.recorder
+        follows_restart = recorder is not None and born.replaced.birth.ingested_utc <= recorder.previous_end
+        arrays = {} if follows_restart else self._port.array_elements(born.topic)
+        ends = await in_thread(partial(ends_of_replaced, born, born.replaced, arrays, self._options()))
+        self._publish(messages_for(ends))
+
     async def _take_up(self, born: Life) -> None:
         ended_at = self._ended_at.get(born.topic, 0)
         if not ended_at and not born.outdated_times:
@@ -168,6 +177,9 @@ class Deaths:
         self._note(born.topic, 0)
 
     def _end_elements(self, vanished: Vanished) -> None:
+        is_ended_by_death = not vanished.elements or vanished.topic in self._ended_at
+        if is_ended_by_death:
+            return
         from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
         from gateway.broker.services.series.life_rows import ends_of_elements
 

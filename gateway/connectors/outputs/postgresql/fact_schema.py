@@ -147,6 +147,7 @@ def _durations(names: Names, readings: str) -> str:
 
     Nothing arrives during an interruption or a stop, so a value from its last second is the first one after it.
     The stop of many Sparkplug nodes is one gap until the last node is back, so their own interruptions count instead.
+    Only that gap has a Sparkplug filter as its topic; the gap of a single node has GROUP/NODE.
     """
     return f"""\
 CREATE OR REPLACE FUNCTION {names.durations}(
