@@ -39,6 +39,7 @@ class Gap(NamedTuple):
     messages: int | None
     is_filled: bool
     is_planned: bool
+    ends_with_birth: bool = False  # in which a Sparkplug node states all its values again
 
 
 class Sweep(NamedTuple):

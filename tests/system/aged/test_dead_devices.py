@@ -198,6 +198,22 @@ def test_neighbour_under_the_prefix_of_a_dead_hub_is_not_its_return(gateway, nei
         assert interrupted(restarted) == expected
 
 
+def test_only_the_absence_of_a_node_ends_with_a_birth(gateway, database):
+    def connect(to):
+        sending(to, "oven", ["hall/oven"])
+        birth = spb.nbirth(0, 0, to.machine.utc_ms, spb.metric("x", 1, 1))
+        to.wire("press").publish_done("spBv1.0/hall/NBIRTH/press", birth)
+        time.sleep(80)
+
+    sending(gateway, "oven", ["hall/oven"]).close()
+    time.sleep(30)
+    connect(gateway)
+    with started_after_a_stop(gateway) as restarted:
+        connect(restarted)
+    assert {gap.topic for gap in gaps_in(database)} == {"#", "hall/oven", "hall/press"}
+    assert {gap.topic for gap in gaps_in(database) if gap.ends_with_birth} == {"hall/press"}
+
+
 def started_after_a_stop(gateway):
     gateway.stop()
     return VirtualGateway(gateway.folder, beside=gateway)

@@ -230,12 +230,24 @@ def test_a_steady_value_holds_again_from_the_birth_that_ends_the_gap_of_a_stop(p
     assert [durations(postgresql, second, second)[1] for second in (40, 55, 300)] == [True, False, is_complete]
 
 
-def test_a_steady_value_of_one_of_many_nodes_holds_again_before_the_last_node_is_back(postgresql):
-    gaps = [gap(50, 170, cause="gateway_down", topic="spBv1.0/plant/+/#"), gap(50, 60, kind=INTERRUPTION, id=2)]
+@pytest.mark.parametrize(
+    ("rows_s", "others", "is_complete"),
+    [
+        pytest.param([10], [], True, id="the birth keeps the old time"),
+        pytest.param([10, 45], [], True, id="the clock is behind"),
+        pytest.param([10, 60], [gap(50, 170, cause="gateway_down", ends_with_birth=True, id=3)], True, id="many nodes"),
+        pytest.param([10], [gap(59, 60)], False, id="the birth is lost"),
+        pytest.param([10], [gap(55, 100, kind=INTERRUPTION, cause="uncollected")], False, id="it is not taken"),
+        pytest.param([10], [gap(100, 110, kind=INTERRUPTION, cause="gateway_down")], False, id="no birth follows"),
+    ],
+)
+def test_a_birth_confirms_a_steady_value(postgresql, rows_s, others, is_complete):
+    stop = gap(50, 55, kind=INTERRUPTION, cause="gateway_down")
+    absence = gap(50, 60, kind=INTERRUPTION, cause="connection", ends_with_birth=True, id=2)
     with prepared(postgresql) as client:
-        client.write([at(10), at(60)])
-        client.write_facts(FactBatch("", [], gaps, None, Complete(WRITER, T, T + 400_000, WRITER)))
-    assert [durations(postgresql, second, second)[1] for second in (40, 55, 300)] == [True, False, True]
+        client.write([at(second) for second in rows_s])
+        client.write_facts(FactBatch("", [], [stop, absence, *others], None, Complete(WRITER, T, T + 400_000, WRITER)))
+    assert [durations(postgresql, second, second)[1] for second in (40, 57, 300)] == [True, False, is_complete]
 
 
 def test_a_line_has_only_the_gaps_under_its_name_and_its_latest_completeness(postgresql):

@@ -11,12 +11,14 @@ from gateway.broker.machines.records import Records
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report.period_records import PADDING_MS
 from gateway.broker.services.facts.stored_sources import mapped_from, pattern_for
+from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import GAP, INTERRUPTION, Gap, Sweep
-from gateway.common.status.report import FilledRow, GapRow, InterruptionRow, Report
+from gateway.common.status.report import CONNECTION, GATEWAY_DOWN, OFFLINE, FilledRow, GapRow, InterruptionRow, Report
 
 MACHINES_MAX: Final = 50  # a gap of more has one row, without a machine
+_ABSENCES: Final = (CONNECTION, OFFLINE, GATEWAY_DOWN)  # the causes after which a node connects anew
 
 
 def gaps_in(report: Report, writer: str, records: Records, settings: Settings) -> set[Gap]:
@@ -35,12 +37,13 @@ def _without_ids(report: Report, writer: str, records: Records, settings: Settin
     common_names = records.common_names()
     moved_parts = [owned.part for owned in records.owned_around(ANY) if owned.part.series]
 
+    def is_node(source: str) -> bool:
+        return records.names.has_node(node_filter(source))
+
     @cache
     def machines_of(source: str) -> list[str]:
-        is_node = records.names.has_node(node_filter(source))
-        names = {
-            common_names.get(name, name) for name in records.names.names_of(node_filter(source) if is_node else source)
-        }
+        own_names = records.names.names_of(node_filter(source) if is_node(source) else source)
+        names = {common_names.get(name, name) for name in own_names}
         return sorted(names) if 0 < len(names) <= MACHINES_MAX else [""]
 
     @cache
@@ -53,6 +56,7 @@ def _without_ids(report: Report, writer: str, records: Records, settings: Settin
 
     def for_each_machine(row: GapRow | FilledRow | InterruptionRow, kind: str, has_ended: bool) -> Iterator[Gap]:
         is_of_service = row.get("destination") not in (None, writer)  # which publishes other topics than it reads
+        is_of_nodes = row["source"].startswith(SPARKPLUG) or is_node(row["source"])
         for machine in machines_of(row["source"]):
             yield Gap(
                 writer=writer,
@@ -68,6 +72,7 @@ def _without_ids(report: Report, writer: str, records: Records, settings: Settin
                 messages=None,
                 is_filled=False,
                 is_planned=bool(row.get("planned")),
+                ends_with_birth=has_ended and is_of_nodes and row["cause"] in _ABSENCES,
             )
 
     for gap in report["gaps"]:

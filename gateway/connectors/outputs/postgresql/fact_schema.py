@@ -79,20 +79,21 @@ CREATE TABLE IF NOT EXISTS {names.machines} (
     PRIMARY KEY (source, gateway)
 );
 CREATE TABLE IF NOT EXISTS {names.gaps} (
-    gateway        text COLLATE "C" NOT NULL,
-    kind           text NOT NULL,
-    machine        text,
-    topic          text NOT NULL,
-    since          timestamptz NOT NULL,
-    until          timestamptz, -- null while it lasts
-    cause          text NOT NULL,
-    messages       bigint,
-    filled         boolean NOT NULL,
-    planned        boolean NOT NULL,
-    source_pattern text NOT NULL,
-    writer         text COLLATE "C" NOT NULL,
-    id             bigint NOT NULL,
-    as_of          timestamptz NOT NULL,
+    gateway         text COLLATE "C" NOT NULL,
+    kind            text NOT NULL,
+    machine         text,
+    topic           text NOT NULL,
+    since           timestamptz NOT NULL,
+    until           timestamptz, -- null while it lasts
+    cause           text NOT NULL,
+    messages        bigint,
+    filled          boolean NOT NULL,
+    planned         boolean NOT NULL,
+    ends_with_birth boolean NOT NULL,
+    source_pattern  text NOT NULL,
+    writer          text COLLATE "C" NOT NULL,
+    id              bigint NOT NULL,
+    as_of           timestamptz NOT NULL,
     PRIMARY KEY (gateway, writer, since, id)
 );
 CREATE INDEX IF NOT EXISTS "{names.stem}_gaps_end" ON {names.gaps} (gateway, coalesce(until, 'infinity'), since);
@@ -146,8 +147,7 @@ def _durations(names: Names, readings: str) -> str:
     """The report widens each gap by a second at both ends, which the function takes off again.
 
     Nothing arrives during an interruption or a stop, so a value from its last second is the first one after it.
-    The stop of many Sparkplug nodes is one gap until the last node is back, so their own interruptions count instead.
-    Only that gap has a Sparkplug filter as its topic; the gap of a single node has GROUP/NODE.
+    A Sparkplug birth confirms each value, whatever its time. So the outages before a birth do not count after it.
     """
     return f"""\
 CREATE OR REPLACE FUNCTION {names.durations}(
@@ -159,14 +159,18 @@ WITH readings AS MATERIALIZED (
     SELECT * FROM (SELECT *, lead(time) OVER (ORDER BY time, tie) AS next FROM (
 {readings}
     ) AS found) AS ordered WHERE next IS NULL OR next > $4
-), holes AS MATERIALIZED (
-    SELECT since, since + interval '1 second' AS first, CASE
-        WHEN kind = 'gap' AND cause <> '{GATEWAY_DOWN}' THEN coalesce(until, 'infinity') - interval '1 second'
-        ELSE greatest(coalesce(until, 'infinity') - interval '2 seconds', since + interval '1 second') END AS last
+), own_gaps AS MATERIALIZED (
+    SELECT since, coalesce(until, 'infinity') AS until, kind <> 'gap' OR cause = '{GATEWAY_DOWN}' AS is_outage,
+        ends_with_birth
     FROM {names.gaps}
     WHERE gateway = $1 AND NOT filled AND cause NOT IN {_KEEP_VALUES}
-        AND NOT (cause = '{GATEWAY_DOWN}' AND topic ~ '^spBv1.0/')
         AND since <= $5 AND coalesce(until, 'infinity') >= (SELECT min(time) FROM readings) AND $2 ~ source_pattern
+), holes AS MATERIALIZED (
+    SELECT since, since + interval '1 second' AS first, CASE WHEN is_outage
+        THEN greatest(until - interval '2 seconds', since + interval '1 second')
+        ELSE until - interval '1 second' END AS last
+    FROM own_gaps
+    WHERE NOT is_outage OR until > ALL (SELECT until FROM own_gaps WHERE ends_with_birth AND until <= $4)
 ), judged AS MATERIALIZED (
     SELECT *, quality = 192 AS is_good, greatest(time, $4) AS start,
         (SELECT min(first) FROM holes WHERE time <= last AND holes.since <= least(next, $5)) AS cut

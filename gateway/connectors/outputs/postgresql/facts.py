@@ -22,7 +22,9 @@ SELECT num_nulls(to_regclass(%(complete)s), to_regclass(%(named)s), to_regclass(
     FROM unnest(ARRAY[%(machines)s, %(gaps)s, %(writers)s]) AS name,
         unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS privilege)
 FROM pg_class WHERE oid = to_regclass(%(values)s)"""
-_GAP_COLUMNS: Final = "kind, machine, topic, until, cause, messages, filled, planned, source_pattern, as_of"
+_GAP_COLUMNS: Final = (
+    "kind, machine, topic, until, cause, messages, filled, planned, ends_with_birth, source_pattern, as_of"
+)
 
 
 def _time(utc_ms: str) -> str:
@@ -113,10 +115,10 @@ WHERE (stored.machine, stored.label, stored.machine_group)
         return f"""\
 INSERT INTO {self._names.gaps} AS stored (gateway, writer, since, id, {_GAP_COLUMNS})
 SELECT %(gateway)s, writer, {_time("since")}, id, kind, nullif(machine, ''), topic, {_time("until")}, cause, messages,
-    is_filled, is_planned, source_pattern, {_time("as_of")}
+    is_filled, is_planned, ends_with_birth, source_pattern, {_time("as_of")}
 FROM json_to_recordset(%(rows)s::json) AS given (writer text, as_of bigint, id bigint, kind text, machine text,
     topic text, source_pattern text, since bigint, until bigint, cause text, messages bigint, is_filled boolean,
-    is_planned boolean)
+    is_planned boolean, ends_with_birth boolean)
 WHERE ('' ~ source_pattern) IS NOT NULL -- a wrong pattern would make each query fail
 ON CONFLICT (gateway, writer, since, id) DO UPDATE SET ({_GAP_COLUMNS}) = ({excluded})
 WHERE %(is_own)s OR stored.as_of NOT BETWEEN excluded.as_of AND now()"""
