@@ -60,8 +60,7 @@ def test_the_card_of_the_image_has_locked_the_publishers(gateway: Machine) -> No
 
 def test_no_sector_of_the_card_has_a_secret_after_the_first_boot(gateway: Machine) -> None:
     """The rewritten file is not enough, since a FAT file system keeps the bytes of the old one."""
-    gateway.press_power_button()
-    gateway.wait(BOOT_S)
+    ssh(gateway, "sync")  # QEMU's Raspberry Pi has no power button
     sectors = gateway.sectors("settings")
     assert b"postgresql://127.0.0.1/plant" in sectors
     assert [secret for secret in (PASSWORD, DATABASE_PASSWORD) if secret.encode() in sectors] == []
