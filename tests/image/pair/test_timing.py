@@ -16,6 +16,7 @@ from paho.mqtt.client import CallbackAPIVersion, Client
 
 from gateway.common.installation.pair import SWITCH, read_status
 from gateway.common.system.addresses import PAIR_LINK
+from tests.image.pair.cards import ADMIN, PASSWORD, user_section
 from tests.image.pair.network import BOXES, FLOATING, SERVERS, ip
 from tests.support.process.harness import beside_env
 from tests.support.process.waiting import wait_for
@@ -30,9 +31,7 @@ address = "{floating}/24"
 interface = "plant"
 link = "direct"
 password = "pair-secret"
-[settings]
-allow_anonymous = "true"
-"""
+{user}"""
 
 
 def note(line):
@@ -46,6 +45,7 @@ class Device:
         self.name = name
         self.echoed = []  # the times at which those values were sent
         self.client = Client(CallbackAPIVersion.VERSION2, name)
+        self.client.username_pw_set(ADMIN, PASSWORD)
         self.client.on_connect = self._subscribe
         self.client.on_disconnect = lambda *_: note(f"{name}: disconnected")
         self.client.on_message = lambda _client, _data, message: self.echoed.append(float(message.payload))
@@ -97,8 +97,9 @@ def running_box(top, letter):
         for line in box.stdout:
             note(f"{letter}: {line.rstrip()}")
 
+    user = user_section(ADMIN, "admin")  # a device may not subscribe to its own values
     (top / letter / "fat").mkdir(parents=True)
-    (top / letter / "fat/forebay.toml").write_text(CARD.format(letter=letter, floating=FLOATING))
+    (top / letter / "fat/forebay.toml").write_text(CARD.format(letter=letter, floating=FLOATING, user=user))
     command = [sys.executable, "-m", "tests.image.pair.namespace_box", top, letter]
     with subprocess.Popen(
         command, env=beside_env(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, process_group=0
