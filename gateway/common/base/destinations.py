@@ -87,6 +87,11 @@ def describe(client_id: str, declared_as: str = "") -> Description:
     return Description(reserved.kind, name or client_id, reserved.label + name)
 
 
+def ends_without_work(client_id: str) -> bool:
+    """Tell whether a session misses nothing while it is away. That of the mappings ends with the last mapping."""
+    return client_id == MAPPING_ID
+
+
 def owner_of(dead_queue: str) -> Description:
     """Describe the destination whose refused messages this queue keeps."""
     return describe(source_of(dead_queue).removeprefix(COLLECTOR_PREFIX).removeprefix(SENDER_PREFIX))

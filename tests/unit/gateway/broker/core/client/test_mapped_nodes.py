@@ -42,7 +42,8 @@ def topics_of(rig):
         (["line/temp", "spBv1.0/#"], [LINE], True),
         (["line/#", "spBv1.0/#"], [LINE, HALL], True),
         (["#", "spBv1.0/g/+/e/#"], [LINE], True),
-        (["#"], [], True),
+        (["#"], [], False),  # the mapping was removed during a stop
+        (["line/#", "spBv1.0/#"], [], True),
     ],
 )
 def test_node_is_left_out_only_if_all_its_plain_topics_arrive_and_no_filter_names_it(filters, mappings, gets_node):
