@@ -59,6 +59,7 @@ OF_ANSWERS: dict[str, str] = {
     rf"(faults|changed): status \| \.json\.(inflight|counters\.({_PACKET_COUNTS})): ": _END_ROW,
     rf"(faults|changed): .* \| \S*plantdb\S*\.({_DELIVERY_COUNTS}): ": _END_ROW,
     r"faults: output show plantdb \| \.json\.(queued|status\.values|status\.stored_at): ": _END_ROW,
+    r"changed: (GET /)?report \| \S*\.interruptions\[\d+\]\.(to|ongoing): ": "ends the interruptions of its nodes",
     # In this step, only a resend has entered messages.
     r"changed: status \| \.json\.(store\.lasts_s|first_limit): ": "no longer count resent messages",
     # The meter's level names the topics of its successor and of its copy, so its table applies to them already.

@@ -17,7 +17,7 @@ from gateway.broker.report.records import Key, RecordedStep
 from gateway.broker.report.state import RESUBSCRIBE_MS, Destination, OpenGap, Taken, pack
 from gateway.common.auth.policy import HEALTH_ID
 from gateway.common.base.acl import covers
-from gateway.common.base.destinations import DEAD_LETTERS, SERVICE, SPARKPLUG_HOST, ends_without_work, kind_of
+from gateway.common.base.destinations import DEAD_LETTERS, SERVICE, SPARKPLUG_HOST, kind_of, misses_nothing_while_away
 from gateway.common.base.store_batch import ORPHAN_PREFIX
 from gateway.common.base.topics import SHARE
 from gateway.common.status.drop_reasons import ACL, DAMAGED, SESSION_END
@@ -390,7 +390,7 @@ class Destinations:
             since = min([destination.end, now, *(since for _, since in destination.missing.values())])
             idle = self.active.get(destination.id, 0) < since - JOIN_MS
             is_clean_start = not declared and idle and now - since <= RESUBSCRIBE_MS
-            if not is_clean_start and not ends_without_work(name):
+            if not is_clean_start and not misses_nothing_while_away(name):
                 cause = REMOVED if destination.removed else NO_SESSION
                 self._add_gap(
                     (destination.id, sources.common(destination.topics), cause, UNCERTAIN),

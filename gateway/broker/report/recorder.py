@@ -229,10 +229,6 @@ class Recorder:
         """Note a node that was connected when the previous run ended, or has left a connection without a birth."""
         self._ledger.state.note_offline(node_filter(node), CONNECTION, self._clock.missed.time(since))
 
-    def nodes_removed(self, is_removed: Callable[[str], bool]) -> None:
-        """Drop the open interruptions of the nodes that cannot return."""
-        self._ledger.state.forget_offline(lambda source: is_removed(sources.node_of(source)))
-
     def nodes_cut_off(self, nodes: Iterable[str]) -> None:
         """Note the nodes without a buffer that a planned stop is about to cut off, whatever their QoS."""
         self._port.state.traffic.cut_off += map(node_filter, nodes)

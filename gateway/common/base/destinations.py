@@ -87,8 +87,8 @@ def describe(client_id: str, declared_as: str = "") -> Description:
     return Description(reserved.kind, name or client_id, reserved.label + name)
 
 
-def ends_without_work(client_id: str) -> bool:
-    """Tell whether a session misses nothing while it is away. That of the mappings ends with the last mapping."""
+def misses_nothing_while_away(client_id: str) -> bool:
+    """The session of the mappings ends with the last mapping, and then has nothing to read."""
     return client_id == MAPPING_ID
 
 

@@ -6,6 +6,7 @@ from typing import Final, cast, final
 
 from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node
 from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.machines.sources import node_of
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.report.records import RecordedStep
 from gateway.broker.services.nodes.birthless import BirthlessNodes, owing_births
@@ -105,8 +106,7 @@ class Bridge:
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].close_tap()
         self.upgrades.tick(now)
-        if self._recorder is not None:
-            self._recorder.nodes_removed(self._port.has_lost_its_mapping)
+        self._end_removed_nodes(now)
         if now >= self._counters_at:
             self._counters_at = now + COUNTERS_MS
             self._round = self._port.nodes()
@@ -114,6 +114,15 @@ class Bridge:
             self._note_counters(self._round[:ROUND_MAX])
             del self._round[:ROUND_MAX]
         self.run(now)
+
+    def _end_removed_nodes(self, now: int) -> None:
+        """A node whose mapping is removed cannot return, so its interruption ends."""
+        if self._recorder is None:
+            return
+        for key in map(node_of, self._recorder.nodes_offline()):
+            if self._port.has_lost_its_mapping(key):
+                self._recorder.node_back(key, self._port.state_port.utc_ms(now))
+                self.observer.expect_no_return(key)
 
     def leave(self, now: int) -> None:
         """Prepare for shutdown, before the connections close."""
