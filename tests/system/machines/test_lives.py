@@ -149,29 +149,26 @@ def test_the_clock_of_a_device_does_not_decide_whether_a_rebirth_has_left_it_out
     assert [values(plant, name) for name in ("Sending", "Gone")] == [[1, 2], [1, None]]
 
 
-@pytest.mark.parametrize("between", ["nothing", "death", "quick return", "restart"])
-def test_a_metric_that_a_new_birth_lacks_is_ended_once(plant, between):
+@pytest.mark.parametrize("away_s", [0.001, 3])
+def test_what_the_birth_after_a_death_lacks_is_ended_once(plant, away_s):
     robot = Node(plant)
     robot.connect(Speed=1, Spare=1, Zones=[1], Emptied=[1])
-    robot.send("DBIRTH", "arm", Angle=1, Force=1)
-    robot.send("NDATA", Zones=[2, 2])
-    if between == "death":
-        robot.die()
-    elif between == "quick return":
-        robot.wire.close()
-        time.sleep(0.001)
-    elif between == "restart":
-        plant.gateway.stop()
-        plant.restart()
-    if between == "nothing":
-        robot.send("NBIRTH", bdSeq=robot.session, Speed=2, Emptied=[])
-    else:
-        robot.connect(Speed=2, Emptied=[])
-    for _ in range(2):
-        robot.send("DBIRTH", "arm", Angle=2)
-    assert [values(plant, name) for name in ("Spare", "Force", "Emptied/0")] == [[1, None]] * 3
-    assert values(plant, "Zones/0") == [1, 2, None]
-    assert [values(plant, name)[-1] for name in ("Speed", "Angle")] == [2, 2]
+    robot.wire.close()
+    time.sleep(away_s)
+    robot.connect(Speed=2, Emptied=[])
+    robot.send("NBIRTH", bdSeq=robot.session, Speed=3, Emptied=[])
+    assert [values(plant, name) for name in ("Spare", "Zones/0", "Emptied/0")] == [[1, None]] * 3
+    assert values(plant, "Speed")[-2:] == [2, 3]
+
+
+def test_a_device_that_announces_its_metrics_in_several_births_gets_no_null(plant):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    robot.send("DBIRTH", "arm", Angle=1)
+    robot.send("DBIRTH", "arm", Force=1)
+    robot.send("DDATA", "arm", Angle=2)
+    time.sleep(2 * RETURN_MS / 1000)
+    assert [values(plant, name) for name in ("Angle", "Force")] == [[1, 2], [1]]
 
 
 def test_frequent_rebirths_end_only_the_device_that_they_leave_out(plant):

@@ -32,8 +32,6 @@ def _note_birth(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None
     births.append(KnownBirth(source.topic, Birth(core.log.next_offset, utc_ms, payload), False))
     life = Life(source.topic, True, births, utc_ms, max(core.nodes.scan.timestamp, 0))
     life.epoch = int(source.node.epoch)
-    if source.births and not source.node.mapped:  # the fields of a mapping end as those of its plain topic do
-        life.replaced = KnownBirth(source.topic, source.births[-1], False)
     core.lives.add(life)
 
 

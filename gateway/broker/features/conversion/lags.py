@@ -1,7 +1,7 @@
 """Which topics send values that are dated long before their arrival, until the report takes these notes.
 
-A *lag* is how long that is, as in a backfill. Lags are rounded up to a power of two, and each is noted once an hour, so
-that a topic needs few notes. A lag of 0 is noted only where it follows a greater one.
+A *lag* is how long that is, as in a backfill. Lags are rounded up to a power of two, and only the first arrival of each
+in an hour is noted, so that a topic needs few notes. A lag of 0 is noted only where it follows a greater one.
 """
 
 from typing import Final, NamedTuple, final

@@ -49,9 +49,8 @@ def _note_returns(waiting: Iterable[Life | _Death | Vanished]) -> None:
             open_deaths |= {birth.topic: news.life for birth in news.life.births}
         elif isinstance(news, Life) and (death := open_deaths.pop(news.topic, None)) is not None:
             death.next_births[news.topic] = news
-            news.replaced = None
         elif isinstance(news, Vanished) and news.topic in open_deaths:
-            news.elements.clear()
+            news.is_ended_by_death = True
 
 
 @final
@@ -132,7 +131,6 @@ class Deaths:
             elif isinstance(news, _Death):
                 await self._end(news.life, news.arrays)
             else:
-                await self._end_lacking_metrics(news)
                 await self._take_up(news)
         except Exception as error:
             self._context.log.defect("ends of series", error)
@@ -154,18 +152,6 @@ class Deaths:
             if ending.ends and not ending.is_continued:
                 self._note(birth.topic, ending.ends[0].time)
 
-    async def _end_lacking_metrics(self, born: Life) -> None:
-        if born.replaced is None or born.topic in self._ended_at or not self._receivers():
-            return
-        from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
-        from gateway.broker.services.series.life_rows import ends_of_replaced
-
-        recorder = self._context.recorder
-        follows_restart = recorder is not None and born.replaced.birth.ingested_utc <= recorder.previous_end
-        arrays = {} if follows_restart else self._port.array_elements(born.topic)
-        ends = await in_thread(partial(ends_of_replaced, born, born.replaced, arrays, self._options()))
-        self._publish(messages_for(ends))
-
     async def _take_up(self, born: Life) -> None:
         ended_at = self._ended_at.get(born.topic, 0)
         if not ended_at and not born.outdated_times:
@@ -177,8 +163,7 @@ class Deaths:
         self._note(born.topic, 0)
 
     def _end_elements(self, vanished: Vanished) -> None:
-        is_ended_by_death = not vanished.elements or vanished.topic in self._ended_at
-        if is_ended_by_death:
+        if vanished.is_ended_by_death or vanished.topic in self._ended_at:
             return
         from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
         from gateway.broker.services.series.life_rows import ends_of_elements

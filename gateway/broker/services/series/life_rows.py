@@ -56,24 +56,6 @@ def _time_of(born: Life) -> int:
     return born.node_ms or born.utc_ms
 
 
-def ends_of_replaced(
-    born: Life, replaced: KnownBirth, arrays: Mapping[str, list[Value]], today: SourceOptions
-) -> list[End]:
-    """End the series that a birth no longer has. ``arrays`` are the metrics' last elements, where those are known."""
-    birth = born.births[-1]
-    present = _values_of(birth, born.births, today)
-    names = {value.name for value in present}
-    followed = arrays.keys() & {value.whole for value in present}  # the elements that these lose are ``Vanished``
-    former = [value for value in _values_of(replaced, born.births[:-1], today) if value.whole not in arrays]
-    former += [element for elements in arrays.values() for element in elements]
-    lacking = [value for value in former if value.name not in names and value.whole not in followed]
-    if not lacking:
-        return []
-    born_at = _time_of(born) if any(value.from_device for value in lacking) else born.utc_ms
-    time = max(born_at, *(value.time + 1 for value in lacking))
-    return list(_ends_of(data_topic(birth.topic), lacking, time, today))
-
-
 def ends_of_elements(vanished: Vanished, today: SourceOptions) -> list[End]:
     time = max(vanished.time, *(element.time + 1 for element in vanished.elements))
     return list(_ends_of(data_topic(vanished.topic), vanished.elements, time, today))
