@@ -57,7 +57,7 @@ test-all: .venv/.peers compile test test-slow  ## run the fast tests, and all sl
 campaign: $(if $(NAME),campaign-$(NAME))  ## run the long campaign NAME, such as drill, soak or tck; without NAME, list the campaigns
 	@$(if $(NAME),true,sed -nE 's/^campaign-([a-z-]+):.*## /  make campaign NAME=\1\t/p' $(CAMPAIGNS) | expand -t 38)
 
-bench: .venv/.peers compile  ## benchmark beside the last release, mosquitto, nats-server and Telegraf, in 35 to 45 minutes; BENCH=--help lists options
+bench: .venv/.peers compile  ## benchmark beside the last release, mosquitto, nats-server and Telegraf, in about 30 minutes; BENCH=--help lists options
 	PYTHONSAFEPATH=1 .venv/bin/python tests/bench $(BENCH)
 
 include $(CAMPAIGNS)
