@@ -4,6 +4,7 @@ Such a device has frozen before the stop, or has died during it. Its interruptio
 a crash, it begins with the last save.
 """
 
+from functools import cache
 from typing import final
 
 from gateway.broker.report.last_heard import LastHeard
@@ -29,11 +30,12 @@ class Absentees:
         state, port = self._ledger.state, self._ledger.port
         if not state.left_at_stop:
             return
-        last_heard, of_strangers = LastHeard(self._ledger), self._sources_of_strangers()
+        last_heard = LastHeard(self._ledger)
+        sources_of_strangers = cache(self._sources_of_strangers)  # it reads all connections, and few starts need it
 
         def is_resumed(source: str) -> bool:
             if _is_filter(source):  # a known neighbour may send under it too
-                return any(covers(source, other) for other in of_strangers)
+                return any(covers(source, other) for other in sources_of_strangers())
             return last_heard.of(source) > 0
 
         for client_id, (topics, since) in list(state.left_at_stop.items()):

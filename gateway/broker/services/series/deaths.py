@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end
 RETURN_MS: Final = 60_000  # that a node has after the gateway's start, and a device after its node's birth
 QUICK_RETURN_S: Final = 0.5  # an end waits so long, since a birth that follows at once may be dated before it
-FINISH_S: Final = 3 * QUICK_RETURN_S
+FINISH_S: Final = 3 * QUICK_RETURN_S  # that a stop gives the ends that wait
 
 
 class _Death(NamedTuple):
