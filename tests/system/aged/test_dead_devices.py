@@ -198,6 +198,17 @@ def test_neighbour_under_the_prefix_of_a_dead_hub_is_not_its_return(gateway, nei
         assert interrupted(restarted) == expected
 
 
+def test_second_hub_under_the_prefix_of_a_dead_hub_is_not_its_return_after_a_crash(gateway):
+    meters = [f"radio/meter{number}" for number in range(40)]
+    sending(gateway, "hub", SENSORS, keep_alive=120)
+    sending(gateway, "second hub", meters, keep_alive=120)
+    time.sleep(70)
+    with started_after_a_crash(gateway) as restarted:
+        sending(restarted, "second hub", meters, keep_alive=120)
+        time.sleep(140)
+        assert interrupted(restarted) == {"radio/#"}
+
+
 def test_only_the_absence_of_a_node_ends_with_a_birth(gateway, database):
     def connect(to):
         sending(to, "oven", ["hall/oven"])

@@ -95,6 +95,23 @@ def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, 
     assert (died_at - since) / 1000 == pytest.approx(earlier_s, abs=3)
 
 
+def test_repeated_message_does_not_hide_that_a_clock_is_behind(tmp_path):
+    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"')
+    database = Database()
+    with virtual_outputs(lambda *_: [database]), VirtualGateway(tmp_path) as gateway:
+        gateway.run("output add influxdb db http://db.invalid --database plant -t 'hall/#'")
+        press = gateway.wire("press")
+        payload = json.dumps({"n": 1, "timestamp": gateway.machine.utc_ms - 120_000}).encode()
+        for _ in range(2):
+            time.sleep(5)
+            press.publish_done("hall/press", payload)
+        died_at = gateway.machine.utc_ms
+        press.close()
+        time.sleep(80)
+    assert len(database.rows) == 1
+    assert min(gap.since for batch in database.facts for gap in batch.gaps) <= died_at - 120_000
+
+
 def test_lost_message_that_only_repeats_an_old_value_leaves_the_past_complete(tmp_path):
     def send():
         now = gateway.machine.utc_ms

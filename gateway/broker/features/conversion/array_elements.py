@@ -1,19 +1,16 @@
 """Follow which elements each Sparkplug array and DataSet has, so that the series of those that vanish can be ended."""
 
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.values.model import Result, Value
 
 ELEMENTS_MAX: Final = 100_000  # of all nodes, where each metric counts as one too; beyond it, the gateway begins anew
 
 
-@final
-class Vanished:
-    def __init__(self, topic: str, time: int, elements: list[Value]) -> None:
-        self.topic = topic  # of the message that lacks them
-        self.time = time  # of its array, in UTC ms
-        self.elements = elements
-        self.is_ended_by_death: bool = False  # that message is a birth, and the death before it ends them
+class Vanished(NamedTuple):
+    topic: str  # of the message that lacks them
+    time: int  # of its array, in UTC ms
+    elements: list[Value]
 
 
 @final

@@ -42,15 +42,13 @@ class _NodeBirth(NamedTuple):
 
 
 def _note_returns(waiting: Iterable[Life | _Death | Vanished]) -> None:
-    """Give each death the births that follow it. The death also ends what those births lack."""
+    """Give each death the births that follow it."""
     open_deaths: dict[str, Life] = {}  # by the topic of each birth that they end
     for news in waiting:
         if isinstance(news, _Death):
             open_deaths |= {birth.topic: news.life for birth in news.life.births}
         elif isinstance(news, Life) and (death := open_deaths.pop(news.topic, None)) is not None:
             death.next_births[news.topic] = news
-        elif isinstance(news, Vanished) and news.topic in open_deaths:
-            news.is_ended_by_death = True
 
 
 @final
@@ -163,7 +161,8 @@ class Deaths:
         self._note(born.topic, 0)
 
     def _end_elements(self, vanished: Vanished) -> None:
-        if vanished.is_ended_by_death or vanished.topic in self._ended_at:
+        is_ended_by_death = vanished.topic in self._ended_at
+        if is_ended_by_death:
             return
         from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
         from gateway.broker.services.series.life_rows import ends_of_elements
