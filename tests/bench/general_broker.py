@@ -113,7 +113,7 @@ async def many_subscribers(server):
 
 
 async def large_messages(server):
-    return await fan_out(server, 5, [os.urandom(10_000_000) for _ in range(10)], clean=False)
+    return await fan_out(server, 5, [os.urandom(10_000_000) for _ in range(30)], clean=False)
 
 
 async def connecting(server):
