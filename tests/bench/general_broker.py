@@ -113,7 +113,7 @@ async def many_subscribers(server):
 
 
 async def large_messages(server):
-    return await fan_out(server, 5, [os.urandom(10_000_000) for _ in range(30)], clean=False)
+    return await fan_out(server, 5, [os.urandom(10_000_000) for _ in range(10)], clean=False)
 
 
 async def connecting(server):
@@ -152,5 +152,6 @@ BENCHMARKS = [
     benchmark_of("offline", offline_sessions, 2),
     benchmark_of("retain", storing_retained, 1.5),
     benchmark_of("filters", retained_filters, 1.2),
-    benchmark_of("large", large_messages, 1.5, {"mqtt.max_packet_size": "16MiB"}),
+    # Most of its time is the kernel's, which varies by a quarter between the rounds of one build.
+    benchmark_of("large", large_messages, 1.5, {"mqtt.max_packet_size": "16MiB"})._replace(rounds=8),
 ]
