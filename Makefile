@@ -10,6 +10,7 @@ SUITE = $(PYTEST) -n $(JOBS) --cpu-times=build/cpu-$@.tsv --ignore tests/image
 COMPILED = FOREBAY_EXPECT=compiled $(SUITE) --dist loadfile --no-loadscope-reorder
 BRIEF = --brief --no-header -q -rfE -o console_output_style=classic
 MANUAL = .venv/bin/properdocs build --strict --config-file tools/manual/properdocs.yml
+LOCK = uv pip compile -q --upgrade --universal --python-version $(file <.python-version) --generate-hashes --no-header --no-annotate --no-emit-index-url
 CAMPAIGNS = tests/campaigns/campaigns.mk
 
 # A gateway lowers the priority of its web process, inputs and outputs, which other workers would then starve.
@@ -82,16 +83,16 @@ docs: .venv/.peers .venv/.installed  ## regenerate the pages of commands, settin
 	FOREBAY_PICTURES=docs $(PYTEST) tests/browser/test_pictures.py tests/browser/test_whole_plant.py::test_pictures
 
 lock:  ## update the pinned dependencies (needs uv)
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra inputs --extra postgresql --group build pyproject.toml -o requirements/run.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra image --group compile -c requirements/run.txt pyproject.toml -o requirements/builder.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra inputs --extra postgresql --extra image --group compile --group dev pyproject.toml -o requirements/dev.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --extra nats --extra kafka --extra inputs --extra postgresql --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url -c requirements/builder.txt requirements/release.in -o requirements/release.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-pysparkplug -o requirements/peer-pysparkplug.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-snap7 -o requirements/peer-snap7.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-cpppo -o requirements/peer-cpppo.txt
-	uv pip compile -q --universal --python-version 3.11 --generate-hashes --no-header --no-annotate --no-emit-index-url --group pyproject.toml:peer-released -o requirements/peer-released.txt
+	$(LOCK) --extra inputs --extra postgresql --group build pyproject.toml -o requirements/run.txt
+	$(LOCK) --extra image --group compile -c requirements/run.txt pyproject.toml -o requirements/builder.txt
+	$(LOCK) --extra nats --extra kafka --extra inputs --extra postgresql --extra image --group compile --group dev pyproject.toml -o requirements/dev.txt
+	$(LOCK) --extra nats --extra kafka --extra inputs --extra postgresql --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
+	$(LOCK) -c requirements/builder.txt requirements/release.in -o requirements/release.txt
+	$(LOCK) --group pyproject.toml:peer-pysparkplug -o requirements/peer-pysparkplug.txt
+	$(LOCK) --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
+	$(LOCK) --group pyproject.toml:peer-snap7 -o requirements/peer-snap7.txt
+	$(LOCK) --group pyproject.toml:peer-cpppo -o requirements/peer-cpppo.txt
+	$(LOCK) --group pyproject.toml:peer-released -o requirements/peer-released.txt
 
 clean:  ## remove build output; keeps ./var
 	rm -rf .venv build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache tests/system/node/node_modules

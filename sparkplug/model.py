@@ -6,7 +6,7 @@ value in its field. Comparisons ignore both; leave them unset when building a pa
 """
 
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 __all__ = [
     "DataSet",
@@ -36,7 +36,7 @@ class PayloadError(ValueError):
         self.reason = reason
         self.where = where
 
-    def within(self, place: str) -> "PayloadError":
+    def within(self, place: str) -> PayloadError:
         """Return this error with an enclosing element prepended to its path."""
         return PayloadError(self.reason, f"{place}, {self.where}" if self.where else place)
 
@@ -45,7 +45,7 @@ class PayloadError(ValueError):
 class PropertySet:
     """Named properties, in their order."""
 
-    values: "dict[str, PropertyValue]" = field(default_factory=dict)
+    values: dict[str, PropertyValue] = field(default_factory=dict)
     unknown: bytes = field(default=b"", compare=False)
 
 
@@ -54,7 +54,7 @@ class PropertyValue:
     """A property: a basic datatype, a set of properties or a list of sets; the value is None when it is null."""
 
     type: int = 0
-    value: "int | float | bool | str | PropertySet | list[PropertySet] | None" = None
+    value: int | float | bool | str | PropertySet | list[PropertySet] | None = None
     is_null: bool = False
     wire: int = field(default=0, compare=False)
     unknown: bytes = field(default=b"", compare=False)
@@ -75,7 +75,7 @@ class MetaData:
     unknown: bytes = field(default=b"", compare=False)
 
 
-Cell: TypeAlias = int | float | bool | str | None
+type Cell = int | float | bool | str | None
 
 
 @dataclass(slots=True)
@@ -104,14 +104,14 @@ class Template:
     """A template definition, or an instance of the definition that ``template_ref`` names."""
 
     version: str | None = None
-    metrics: "list[Metric]" = field(default_factory=list)
+    metrics: list[Metric] = field(default_factory=list)
     parameters: list[Parameter] = field(default_factory=list)
     template_ref: str | None = None
     is_definition: bool = False
     unknown: bytes = field(default=b"", compare=False)
 
 
-Value: TypeAlias = (
+type Value = (
     int | float | bool | str | bytes | DataSet | Template | list[int] | list[float] | list[bool] | list[str] | None
 )
 

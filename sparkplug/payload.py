@@ -7,10 +7,13 @@ Invalid input raises only ``PayloadError``. protobuf is imported on first use, b
 """
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from sparkplug.datatypes import text
 from sparkplug.model import Payload, PayloadError
+lazy from sparkplug._codec.decoder import TOO_MANY, Reader, parse
+lazy from sparkplug._codec.encoder import Writer, number, put_back, string
+lazy from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
 __all__ = ["decode", "encode"]
 
@@ -22,7 +25,7 @@ _LARGE_BYTES: Final = 131_072
 
 _NO_TYPES: Final[Mapping[int | str, int]] = {}
 
-Types: TypeAlias = Mapping[int | str, int] | Mapping[int, int] | Mapping[str, int]
+type Types = Mapping[int | str, int] | Mapping[int, int] | Mapping[str, int]
 
 
 def decode(data: bytes, *, types: Types | None = None, items_max: int = ITEMS_MAX) -> Payload:
@@ -36,8 +39,6 @@ def decode(data: bytes, *, types: Types | None = None, items_max: int = ITEMS_MA
     Raises:
         PayloadError: the payload is invalid; the error names the metric.
     """
-    from sparkplug._codec.decoder import TOO_MANY, Reader, parse
-
     message = parse(data)
     if len(message.metrics) > items_max:
         raise PayloadError(TOO_MANY)
@@ -77,9 +78,6 @@ def encode(payload: Payload, *, uint32_as_long: bool = False, with_datatypes: bo
     Raises:
         PayloadError: the payload is invalid; the error names the metric.
     """
-    from sparkplug._codec.encoder import Writer, number, put_back, string
-    from sparkplug.sparkplug_b_pb2 import Payload as Pb
-
     message = Pb()
     if payload.timestamp is not None:
         message.timestamp = number(payload.timestamp, "the timestamp")

@@ -4,7 +4,7 @@ A rebirth sends all of a node's metrics, so unlimited requests would overload a 
 """
 
 from collections.abc import Iterator
-from typing import Final, Generic, TypeVar, final
+from typing import Final, TypeVar, final
 
 from sparkplug.sequence import due
 
@@ -24,7 +24,7 @@ class _Asked:
 
 
 @final
-class Rebirths(Generic[K]):
+class Rebirths[K]:
     """The rate limiter for rebirth requests: allows ``burst`` requests at once, and one per ``every_ms`` on average."""
 
     def __init__(self, burst: int = 10, every_ms: int = 500) -> None:

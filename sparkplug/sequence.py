@@ -7,7 +7,7 @@ as ahead or behind, whichever is nearer modulo 256.
 
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, Generic, TypeVar, final
+from typing import Final, TypeVar, final
 
 SEQ_COUNT: Final = 256
 _HALF: Final = SEQ_COUNT // 2
@@ -35,7 +35,7 @@ def due(since: int, delay_ms: int, now: int) -> bool:
 
 @final
 @dataclass(slots=True, eq=False)
-class _Held(Generic[T]):
+class _Held[T]:
     at: int
     timestamp: int | None
     digest: int
@@ -43,7 +43,7 @@ class _Held(Generic[T]):
 
 
 @final
-class Reorder(Generic[T]):
+class Reorder[T]:
     """The reorder buffer of one node. ``timeout_ms``: how long a sequence gap may stay open ('Reorder Timeout')."""
 
     def __init__(self, timeout_ms: int = 2000) -> None:

@@ -24,7 +24,7 @@ class State:
     online: bool
     timestamp: int | None
 
-    def follows(self, last: "State | None") -> bool:
+    def follows(self, last: State | None) -> bool:
         """Tell whether this STATE is not older than ``last``; the first STATE is always valid
         [tck-id-...-phid-wait-timestamp].
         """
@@ -47,7 +47,7 @@ def decode(payload: bytes, *, legacy: bool = False) -> State | None:
         return State(word, None)
     try:
         found = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise StateError("neither JSON nor a Sparkplug 2.2 state" if legacy else "not JSON") from None
     if not isinstance(found, dict):
         raise StateError("not a JSON object")

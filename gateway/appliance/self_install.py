@@ -24,6 +24,8 @@ from gateway.common.installation.facts import Facts
 from gateway.common.installation.slots import SWITCHING, TRIAL
 from gateway.common.util.files import folder_lock
 from gateway.common.util.units import size
+lazy from gateway.appliance.pair import memory
+lazy from gateway.appliance.pair.memory import BLANK
 
 _SECTOR: Final = 512
 _CHUNK: Final = 4 << 20
@@ -109,8 +111,6 @@ def require_movable(facts: Facts, root: Path = Path("/")) -> None:
 def has_joined_pair(root: Path = Path("/")) -> bool:
     if not pair.is_member(root):
         return False
-    from gateway.appliance.pair import memory  # a single gateway does not load it
-
     return bool(memory.load(root / PLACES.own.relative_to("/") / pair_section.FOLDER).volume_id)
 
 
@@ -126,8 +126,6 @@ def install(facts: Facts, target: Target, say: Callable[[str], None]) -> None:
     say("stopping the broker")
     with _stopped(["forebay-pair.service"] if is_member else [SOCKET, SERVICE]):
         if is_member:  # the replicated partition follows the data partition, and must be erased on the new disk
-            from gateway.appliance.pair.memory import BLANK
-
             (PLACES.own / pair_section.FOLDER / BLANK).touch()
         with folder_lock(FAT, alone=True), folder_lock(_BOOT, alone=True):
             copy_gateway(parts, DATA, target.path, grows=not is_member, say=say)

@@ -16,6 +16,7 @@ from typing import Final, final
 from gateway.common.settings.ports import displaced, ports_of
 from gateway.common.settings.table import Settings, SettingsOrigins, load
 from gateway.common.util.files import replace, set_owner
+lazy from gateway.common.settings.file import read as read_settings
 
 _PACKAGED: Final = Path(__file__).with_name("units")  # the wheel's copy of systemd/
 FOLDER: Final = _PACKAGED if _PACKAGED.is_dir() else Path(__file__).resolve().parents[2] / "systemd"
@@ -150,8 +151,6 @@ def install(machine: Machine, prefix: Path, base: Path, config: Path) -> Iterato
     if settings is None:
         yield Write(machine.at(config), f'data_dir = "{data_dir}"\n', 0o640, USER)
     elif _is_only_for_root(machine.at(config)):  # as after forebay init, while the service had no account
-        from gateway.common.settings.file import read as read_settings  # each command imports this module for USER
-
         yield Write(machine.at(config), read_settings(machine.at(config)), 0o640, USER)
     yield from _set_going(machine, changed, packaged)
 

@@ -28,6 +28,7 @@ from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.errors import os_errors_as
 from gateway.common.status.appliance import HostTables
 from gateway.common.util.files import lock_now, rename_durably
+lazy from gateway.common.system.process import raise_descriptor_limit  # only Linux has what it imports
 
 _log: Final = logging.getLogger("forebay.store")
 
@@ -245,8 +246,6 @@ def _open_history(data_dir: Path, stack: ExitStack) -> dict[str, _Source]:
     folder = data_dir / history_files.FOLDER
     if not folder.is_dir():
         return {}
-    from gateway.common.system.process import raise_descriptor_limit  # only Linux has what it imports
-
     raise_descriptor_limit()
     stack.enter_context(history_files.without_moves(folder))
     place = data_dir.absolute() / history_files.RESTORED
@@ -341,7 +340,7 @@ def chunks(file: Archive, tar: tarfile.TarFile, name: str, member: Member) -> It
     """Yield a member's content. Raises BackupError at the end if it does not match the manifest."""
     try:
         content = tar.extractfile(name)
-    except (KeyError, RecursionError):  # the member is missing, or is a link to itself
+    except KeyError, RecursionError:  # the member is missing, or is a link to itself
         content = None
     if content is None:
         raise BackupError(f"{file}: truncated: {name} is missing")

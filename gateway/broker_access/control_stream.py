@@ -38,7 +38,7 @@ class ControlStream:
         self._unread_answers = 0
 
     @classmethod
-    async def open(cls, path: Path) -> "ControlStream":
+    async def open(cls, path: Path) -> ControlStream:
         try:
             connection = await asyncio.to_thread(connect_socket, path, None)
             return cls(*await asyncio.open_unix_connection(sock=connection))
@@ -71,7 +71,7 @@ class ControlStream:
         while True:
             try:
                 response = json.loads(await self._reader.readline())
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 raise BrokerLostError("the broker closed the connection") from None
             self._unread_answers -= 1
             if not response["ok"]:

@@ -18,6 +18,7 @@ from gateway.cli.common.remote import Remote
 from gateway.cli.common.target import Local, gateway_at
 from gateway.cli.common.terminal import json_text
 from gateway.common.errors import UsageError
+lazy from gateway.cli.tree import load
 
 OPTION: Final = "--gateway"
 PLACEHOLDER: Final = "{gateway}"
@@ -143,8 +144,6 @@ def _command(words: list[str], table: dict[str, str]) -> str:
 
 def _parameters(path: str, words: list[str]) -> dict[str, Any]:
     """Parse the command line of the command ``path`` without running it."""
-    from gateway.cli.tree import load
-
     first, *inner = path.split()
     command: Any = load(first).commands[inner[0]] if inner else load(first)
     return dict(command.make_context(path, words[1 + len(inner) :], resilient_parsing=True).params)

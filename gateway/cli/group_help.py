@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from typer.core import HAS_RICH, TyperGroup
+lazy from typer import rich_utils
 
 
 def put_commands_first(group: Any) -> None:
@@ -22,8 +23,6 @@ def print_help(group: Any, commands: Iterable[Any], ctx: Any, formatter: Any) ->
             formatter.write_dl([record for one in group.get_params(ctx) if (record := one.get_help_record(ctx))])
         group.format_epilog(ctx, formatter)
         return
-
-    from typer import rich_utils
 
     mode, console = group.rich_markup_mode, rich_utils._get_rich_console()
     rich_utils.rich_format_help(obj=page, ctx=ctx, markup_mode=mode)

@@ -6,6 +6,7 @@ from typing import Any, Final
 from gateway.cli.common.remote import Remote
 from gateway.cli.common.terminal import print_error
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
+lazy from gateway.manage.operations import login
 
 LOCAL: Final = {
     "demo": "starts its own gateway on this machine",
@@ -64,8 +65,6 @@ def mqtt_defaults(remote: Remote) -> dict[str, Any]:
 
 def _mqtt_port(remote: Remote) -> int:
     """Ask the gateway for its MQTT port, which may have changed since the login. Raises UsageError if it has none."""
-    from gateway.manage.operations import login
-
     try:
         port: int | None = remote.call(login.whoami)["mqtt_tls_port"]
     except (NoBrokerError, RefusedError) as error:  # MQTT can work without the management API

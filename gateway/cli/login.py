@@ -4,7 +4,6 @@ import dataclasses
 import re
 import socket
 import ssl
-import sys
 import tempfile
 from pathlib import Path
 from typing import Annotated, Final
@@ -122,11 +121,7 @@ def _chain(remote: Remote) -> list[bytes]:
             socket.create_connection((remote.host, remote.port), CONNECT_S) as plain,
             context.wrap_socket(plain, server_hostname=remote.server_name or remote.host) as link,
         ):
-            if sys.version_info >= (3, 13):
-                return list(link.get_unverified_chain())
-            else:  # mypy skips the other version's code only in a branch of its own
-                chain = link._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
-                return [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]
+            return list(link.get_unverified_chain())
     except OSError as error:
         hint = OTHER_PORT if isinstance(error, ssl.SSLError | ConnectionResetError) else ""  # it does not speak TLS
         raise NoBrokerError(f"{remote.url}: {reason(error)}{hint}") from None

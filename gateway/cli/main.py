@@ -21,6 +21,11 @@ from gateway.cli.help import ALIASES, ALL_COMMANDS, HELP_OPTIONS, START_HERE
 from gateway.cli.tree import HELP_ALL, Commands
 from gateway.common.errors import UsageError
 from gateway.manage.errors import failure_of
+lazy from gateway.cli import fleet
+lazy from gateway.cli.common import logins
+lazy from gateway.cli.common.remote import at_url
+lazy from gateway.cli.common.target import choose, is_remote
+lazy from gateway.cli.local_only import mqtt_defaults
 
 CHECK_UNKNOWN: Final = 3  # for any error of status --check, since a monitoring system takes 1 and 2 for verdicts
 _ONLY_HELP: Final[tuple[list[str], ...]] = ([], ["help"], ["--help"], ["-h"], ["--help-all"], ["--version"])
@@ -51,8 +56,6 @@ def _help_all(ctx: typer.Context, wanted: bool) -> None:
 
 
 def _login_names() -> list[str]:
-    from gateway.cli.common import logins
-
     return logins.names()
 
 
@@ -83,11 +86,6 @@ def _options(
         typer.Option(metavar="FILE", help="With --url: CA certificate (PEM) used to verify the gateway."),
     ] = None,
 ) -> None:
-    from gateway.cli.common import logins  # the help needs none of these
-    from gateway.cli.common.remote import at_url
-    from gateway.cli.common.target import choose
-    from gateway.cli.local_only import mqtt_defaults
-
     if not url and (token_file is not None or ca is not None):
         raise UsageError("--token-file and --ca: expected --url https://HOST:PORT as well")
     if url and gateway:
@@ -108,8 +106,6 @@ def main() -> None:
 def _run_on_each(words: list[str]) -> int:
     if words in _ONLY_HELP:
         return _run(["--help"] if words == ["help"] else words)
-    from gateway.cli import fleet
-
     names, rest = fleet.split(words)
     if rest[:1] == ["help"]:
         return _run([*itertools.takewhile(lambda word: not word.startswith("-"), rest[1:]), "--help"])
@@ -130,8 +126,6 @@ def _exit_code(command: Callable[[list[str]], int], words: list[str]) -> int:
         print_error("stopped")
         sys.exit(1)  # also for the rest of a fleet
     except Exception as error:
-        from gateway.cli.common.target import is_remote
-
         failure = failure_of(error)
         if failure is None and not other_systems.is_linux() and not is_remote():
             failure = other_systems.missing_feature(error)

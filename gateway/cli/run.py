@@ -14,6 +14,7 @@ from gateway.common.installation.facts import volatile_reason
 from gateway.common.settings.table import SettingsError, load
 from gateway.common.system.private_folder import UMASK
 from gateway.common.system.sd_daemon import is_supervised
+lazy from gateway.cli.local_run import prepare
 
 # glibc's own limits grow with the largest block that was freed, so the memory of a burst of large messages would stay.
 # Its heap for each thread would keep what that thread has freed, although the GIL lets only one thread run at a time.
@@ -40,15 +41,13 @@ def run(
     if sources.folder is not None:
         work_in(sources.folder)
     if local:
-        from gateway.cli.local_run import prepare  # a service does not need it
-
         sources = prepare(sources)
     own_umask = os.umask(UMASK)
     try:
         settings = load(sources)
         if not volatile_reason():  # a new database would hide the loss of the old one and its sessions
             create(settings.data_dir / DATABASE)
-    except (SettingsError, StoreError, OSError):
+    except SettingsError, StoreError, OSError:
         if not is_supervised(os.environ):  # otherwise the broker meets the same error, and keeps management running
             raise
     finally:

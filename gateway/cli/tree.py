@@ -23,6 +23,7 @@ from gateway.cli.help import (
 )
 from gateway.cli.summaries import SUMMARIES
 from gateway.common.errors import UsageError
+lazy from gateway.cli.local_only import check_remote
 
 # Below gateway.cli: a function, or a module whose ``app`` is a group of commands.
 SOURCES: Final = {
@@ -137,8 +138,6 @@ class Commands(TyperGroup):
         if args and args[0] in GUESSES and not ctx.resilient_parsing:
             raise UsageError(self._hint_for(*args[:2]))
         if (ctx.params.get("url") or ctx.params.get("gateway")) and args:
-            from gateway.cli.local_only import check_remote
-
             inner = isinstance(self.commands.get(args[0]), TyperGroup)
             if not inner or (len(args) > 1 and not args[1].startswith("-")):
                 check_remote(args[: 2 if inner else 1], bool(ctx.params.get("url")))

@@ -3,6 +3,7 @@
 import typer
 
 from gateway.cli.common.options import ConfigOption, DataDirOption, SetOption, UsageError, settings_from, work_in
+lazy from gateway.web.main import run
 
 
 def web(config: ConfigOption = None, data_dir: DataDirOption = None, sets: SetOption = None) -> None:
@@ -15,6 +16,4 @@ def web(config: ConfigOption = None, data_dir: DataDirOption = None, sets: SetOp
         work_in(settings.sources.folder)
     if not settings.http_listen and not settings.http_listen_tls:
         raise UsageError("http.listen = []: expected an address, such as --set http.listen=127.0.0.1:8080")
-    from gateway.web.main import run  # it is large, and no other command needs it
-
     raise typer.Exit(run(settings))

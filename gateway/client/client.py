@@ -256,7 +256,7 @@ class Client:
 
     async def send(
         self, topic: str, payload: bytes, qos: int = 1, retain: bool = False, properties: Properties | None = None
-    ) -> "asyncio.Future[int]":
+    ) -> asyncio.Future[int]:
         """Wait for room in the inflight window, send, and return a future of the broker's reason code.
 
         0x10 (no subscribers) is success; 0x80 and above is failure. The future fails with LostError if the client is

@@ -29,7 +29,7 @@ class Owner(Protocol):
     sending: Sending
     is_open: bool
     is_held: bool
-    wire: "Wire | None"
+    wire: Wire | None
 
     def managed(self, packet: Packet) -> None:
         """Handle a packet that is not part of a publish flow. Raises PacketError."""
@@ -38,7 +38,7 @@ class Owner(Protocol):
     def note(self, reason: int, text: str) -> None: ...
     def broken(self, reason: int, text: str) -> None: ...
     def abort(self) -> None: ...
-    def ended(self, wire: "Wire") -> None: ...
+    def ended(self, wire: Wire) -> None: ...
 
 
 @final

@@ -144,7 +144,7 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         if answer is not None and not answer.done():
             answer.set_result(codes)
 
-    def ask(self, subscriptions: Sequence[Subscription]) -> "asyncio.Future[Sequence[int]]":
+    def ask(self, subscriptions: Sequence[Subscription]) -> asyncio.Future[Sequence[int]]:
         """Send a SUBSCRIBE for filters that share an identifier; the result is the SUBACK's reason codes."""
         self.subscriptions.clear()
         is_5 = self.version == V5
@@ -160,11 +160,11 @@ class Session(gmqtt.Client):  # type: ignore[misc]
         ]
         return self._answer(self.subscribe(wanted, subscription_identifier=subscriptions[0].identifier or None))
 
-    def forget(self, filters: Sequence[str]) -> "asyncio.Future[Sequence[int]]":
+    def forget(self, filters: Sequence[str]) -> asyncio.Future[Sequence[int]]:
         """Send an UNSUBSCRIBE; the result is the UNSUBACK's reason codes (none on 3.1.1)."""
         return self._answer(self.unsubscribe([name.encode() for name in filters]))
 
-    def _answer(self, packet_id: int) -> "asyncio.Future[Sequence[int]]":
+    def _answer(self, packet_id: int) -> asyncio.Future[Sequence[int]]:
         answer: asyncio.Future[Sequence[int]] = asyncio.get_running_loop().create_future()
         self._subacks[packet_id] = answer
         return answer

@@ -53,7 +53,7 @@ class Delivery:
         "topic",
     )
 
-    def __init__(self, publish: Publish, topic: str, lane: "_AckQueue | None") -> None:
+    def __init__(self, publish: Publish, topic: str, lane: _AckQueue | None) -> None:
         self.topic: str = topic
         self.qos: int = publish.qos
         self.retain: bool = publish.retain
@@ -156,7 +156,7 @@ class _AckQueue:
 
     __slots__ = ("_incoming", "_kind", "version", "waiting", "wire")
 
-    def __init__(self, kind: int, wire: AckWriter, version: int, incoming: "Incoming") -> None:
+    def __init__(self, kind: int, wire: AckWriter, version: int, incoming: Incoming) -> None:
         self.wire: AckWriter | None = wire
         self.version: int = version
         self.waiting: deque[Delivery] = deque()

@@ -84,7 +84,7 @@ class Sending:
 
     async def publish(
         self, topic: str, payload: bytes, qos: int, retain: bool, properties: Properties | None
-    ) -> "asyncio.Future[int]":
+    ) -> asyncio.Future[int]:
         """Wait for room, send in call order, and return a future of the peer's reason code.
 
         QoS 0 waits for a connection and completes when written; QoS 1 and 2 are also accepted offline. Raises

@@ -100,7 +100,7 @@ class Subscriptions:
         size = self._fixed() + _SUBSCRIBED + len(subscription.filter.encode())
         return reasons.PACKET_TOO_LARGE if 0 < peer.maximum_packet_bytes < size else reasons.SUCCESS
 
-    async def _await_response(self, answer: "asyncio.Future[Sequence[int]]", what: str) -> Sequence[int]:
+    async def _await_response(self, answer: asyncio.Future[Sequence[int]], what: str) -> Sequence[int]:
         await asyncio.wait({answer}, timeout=_RESPONSE_TIMEOUT_S)
         if not answer.done():
             self._session.note(0, f"no response to {what}")

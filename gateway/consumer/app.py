@@ -22,7 +22,9 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Literal, TypeVar, final
+from typing import Final, Literal, TypeVar, final
+
+lazy from prometheus_client import CollectorRegistry
 
 from gateway.client import Client, LostError, RefusedError
 from gateway.consumer.address import address_of
@@ -37,9 +39,7 @@ from gateway.consumer.outcome import OnDecodeError, OnError, Outcome, ack, drop,
 from gateway.consumer.settlement import RETRY_COUNT, AckError
 from gateway.consumer.source import DeclarationError, MqttFilter, MqttTopic, Source
 from gateway.consumer.stats import HandlerStats, Stats
-
-if TYPE_CHECKING:
-    from prometheus_client import CollectorRegistry
+lazy from gateway.consumer.metrics import register
 
 __all__ = [
     "AckError",
@@ -195,10 +195,8 @@ class Consumer:
             return self._dispatcher.stats()
         return self._last or Stats(False, 0, self.receive_maximum, 0, 0, 0, 0, 0, 0, 0)
 
-    def metrics(self, registry: "CollectorRegistry | None" = None) -> None:
+    def metrics(self, registry: CollectorRegistry | None = None) -> None:
         """Export ``stats`` to a Prometheus registry, by default the global one. Needs prometheus_client."""
-        from gateway.consumer.metrics import register
-
         register(lambda: self.stats, registry)
 
     def stop(self) -> None:

@@ -114,7 +114,7 @@ class BrokerTransport:
                 )
 
 
-async def first(*what: "asyncio.Task[None] | asyncio.Event") -> None:
+async def first(*what: asyncio.Task[None] | asyncio.Event) -> None:
     """Wait until the first of the given awaitables completes."""
     tasks = [
         asyncio.ensure_future(awaited.wait()) if isinstance(awaited, asyncio.Event) else awaited for awaited in what

@@ -4,11 +4,13 @@ import dataclasses
 import json
 import types
 from collections.abc import Callable, Mapping
-from typing import Any, Final, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, Literal, Union, get_args, get_origin, get_type_hints
 
 from gateway.consumer.source import DeclarationError
+lazy from sparkplug import payload as sparkplug_payload  # protobuf is large
+lazy from sparkplug.model import PayloadError
 
-Decode: TypeAlias = type[Any] | types.ModuleType | Callable[[bytes], Any] | Literal["bytes", "json", "sparkplug"]
+type Decode = type[Any] | types.ModuleType | Callable[[bytes], Any] | Literal["bytes", "json", "sparkplug"]
 """``bytes``, ``str``, ``int``, ``float``, a dataclass, a pydantic model, a function of the payload, ``"json"`` or
 ``"sparkplug"``, for which the modules ``json`` and ``sparkplug`` stand too."""
 
@@ -69,9 +71,6 @@ def _json(payload: bytes) -> Any:
 
 
 def _sparkplug() -> Callable[[bytes], Any]:
-    from sparkplug import payload as sparkplug_payload  # protobuf is large
-    from sparkplug.model import PayloadError
-
     def decode(payload: bytes) -> Any:
         try:
             return sparkplug_payload.decode(payload)

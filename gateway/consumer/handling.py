@@ -72,7 +72,7 @@ class Handling:
         for worker in self._workers:
             worker.add_done_callback(self._ended)
 
-    def _ended(self, worker: "asyncio.Task[None]") -> None:
+    def _ended(self, worker: asyncio.Task[None]) -> None:
         """Stop the consumer if a worker died of an unexpected exception."""
         error = None if worker.cancelled() else worker.exception()
         if error is not None:
@@ -308,6 +308,6 @@ def _delivery(item: Item) -> Delivery:
     return item.delivery if isinstance(item, Joint) else item
 
 
-def _release(waiter: "asyncio.Future[None]") -> None:
+def _release(waiter: asyncio.Future[None]) -> None:
     if not waiter.done():
         waiter.set_result(None)

@@ -248,5 +248,5 @@ def _message(frame: bytes) -> Outgoing | None:
             properties = decode_properties(publish.props, 0, len(publish.props), packets.PUBLISH)
             properties.message_expiry_interval = publish.expiry
         return Outgoing(check_topic_name(publish.topic), publish.payload, publish.qos, properties)
-    except (PacketError, TypeError):
+    except PacketError, TypeError:
         return None

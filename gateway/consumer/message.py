@@ -1,6 +1,6 @@
 """The message passed to handlers, and the SDK's interface to the transport."""
 
-from typing import Generic, NamedTuple, Protocol, TypeVar, final
+from typing import NamedTuple, Protocol, TypeVar, final
 
 from gateway.consumer.settlement import count_of
 from gateway.mqtt.packets import Properties
@@ -49,7 +49,7 @@ class Outgoing(NamedTuple):
 
 
 @final
-class Message(Generic[T]):
+class Message[T]:
     """A message passed to a handler. ``value`` is the decoded payload, ``payload`` the raw bytes."""
 
     __slots__ = ("_count_name", "_delivery", "value")

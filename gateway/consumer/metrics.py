@@ -1,13 +1,13 @@
 """Export the consumer's statistics to Prometheus. They are read at each scrape, at no cost per delivery."""
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+
+lazy from prometheus_client import REGISTRY, CollectorRegistry
+lazy from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
+lazy from prometheus_client.metrics_core import Metric
 
 from gateway.consumer.stats import HandlerStats, Stats
-
-if TYPE_CHECKING:
-    from prometheus_client import CollectorRegistry
-    from prometheus_client.metrics_core import Metric
 
 _COUNTERS: Final = {
     "received": ("deliveries", "Deliveries, including retry copies and duplicates."),
@@ -37,10 +37,8 @@ class StatsCollector:
     def __init__(self, stats: Callable[[], Stats]) -> None:
         self._stats = stats
 
-    def collect(self) -> "Iterable[Metric]":
+    def collect(self) -> Iterable[Metric]:
         """Yield all metric families, named ``forebay_consumer_...``."""
-        from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
-
         stats = self._stats()
         for name, help in _GAUGES.items():
             yield GaugeMetricFamily(f"forebay_consumer_{name}", help, float(getattr(stats, name)))
@@ -60,9 +58,7 @@ class StatsCollector:
             seconds.add_metric([handler], numbers.handler_s)
         yield seconds
 
-    def _settled(self, handlers: dict[str, HandlerStats]) -> "Metric":
-        from prometheus_client.core import CounterMetricFamily
-
+    def _settled(self, handlers: dict[str, HandlerStats]) -> Metric:
         family = CounterMetricFamily(
             "forebay_consumer_settled", "Deliveries by outcome.", labels=["handler", "outcome"]
         )
@@ -72,8 +68,6 @@ class StatsCollector:
         return family
 
 
-def register(stats: Callable[[], Stats], registry: "CollectorRegistry | None" = None) -> None:
+def register(stats: Callable[[], Stats], registry: CollectorRegistry | None = None) -> None:
     """Register the metrics in a registry, by default the global one. Needs prometheus_client."""
-    from prometheus_client import REGISTRY
-
     (REGISTRY if registry is None else registry).register(StatsCollector(stats))

@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 from enum import StrEnum
-from typing import Final, Literal, TypeAlias, final
+from typing import Final, Literal, final
 
 
 @final
@@ -67,8 +67,8 @@ DROP: Final = Outcome(Kind.DROP)
 LET_GO: Final = Outcome(Kind.LET_GO)
 RETRY: Final = Outcome(Kind.RETRY)
 
-OnError: TypeAlias = Outcome | Literal["drop", "retry", "stop"]
+type OnError = Outcome | Literal["drop", "retry", "stop"]
 """The policy for an uncaught handler exception; "stop" ends the consumer and leaves the message unsettled."""
 
-OnDecodeError: TypeAlias = Outcome | Literal["dead_letter", "drop", "retry", "stop"]
+type OnDecodeError = Outcome | Literal["dead_letter", "drop", "retry", "stop"]
 """The policy for an undecodable payload; "dead_letter" drops it if no dead-letter topic is set."""

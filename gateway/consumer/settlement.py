@@ -4,7 +4,7 @@ A retry copy is made before the original message is acknowledged, so a crash bet
 not lose it.
 """
 
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from gateway.consumer.outcome import Kind, Outcome
 
@@ -77,7 +77,7 @@ class GiveUp(NamedTuple):
     """Report that the message failed its last attempt and has no dead-letter topic."""
 
 
-Action: TypeAlias = Copy | Acknowledge | Leave | Report | GiveUp
+type Action = Copy | Acknowledge | Leave | Report | GiveUp
 
 _ACKNOWLEDGE: Final = (Acknowledge(),)
 _LEAVE: Final = (Leave(),)

@@ -1,14 +1,14 @@
 """The topic or filter that a handler subscribes to, and its validation."""
 
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
 from gateway.common.base.topics import check_filter
 from gateway.consumer.message import Message
 
 TOPIC_BYTES_MAX: Final = 65_535
 
-RetryTo: TypeAlias = str | Callable[[Message[Any]], str]
+type RetryTo = str | Callable[[Message[Any]], str]
 """The topic for retry copies, or a function that derives it from the message."""
 
 
@@ -77,4 +77,4 @@ class MqttFilter:
         return f'MqttFilter("{self.filter}")'
 
 
-Source: TypeAlias = MqttTopic | MqttFilter
+type Source = MqttTopic | MqttFilter

@@ -33,7 +33,7 @@ _DELAYED: Final = "$delayed/"
 class MemoryDelivery:
     """An in-memory delivery. ``answer`` is "ack", "left", or "" while unsettled."""
 
-    def __init__(self, message: Outgoing, qos: int, identifiers: list[int], retain: bool, broker: "_Memory") -> None:
+    def __init__(self, message: Outgoing, qos: int, identifiers: list[int], retain: bool, broker: _Memory) -> None:
         self.topic: str = message.topic
         self.payload: bytes = message.payload
         self.qos: int = qos

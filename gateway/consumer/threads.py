@@ -12,7 +12,7 @@ class _Call(NamedTuple):
     function: Callable[[Any], Any]
     argument: object
     loop: asyncio.AbstractEventLoop
-    done: "asyncio.Future[Any]"
+    done: asyncio.Future[Any]
 
 
 @final
@@ -60,7 +60,7 @@ class Threads:
                 return
 
 
-def _tell(done: "asyncio.Future[Any]", result: object, error: BaseException | None) -> None:
+def _tell(done: asyncio.Future[Any], result: object, error: BaseException | None) -> None:
     if done.done():
         return
     if error is None:

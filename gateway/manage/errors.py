@@ -5,6 +5,17 @@ from typing import Final, NamedTuple
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import Message
 from gateway.common.util.masking import mask_urls
+lazy from gateway.appliance.image.plan import BuildError
+lazy from gateway.appliance.service_install import ServiceError
+lazy from gateway.broker.store.admin.queue_reader import QueueError
+lazy from gateway.broker.store.db.connection import StoreError
+lazy from gateway.broker_access.backup import BackupError, VersionError
+lazy from gateway.common.auth.ca import CertificateError, SubjectError
+lazy from gateway.common.auth.passwords import AuthError, UserError
+lazy from gateway.common.auth.policy import AccessError
+lazy from gateway.common.auth.tokens import HolderError, TokenError
+lazy from gateway.common.installation.privileged import PrivilegedError
+lazy from gateway.common.settings.table import SettingsError
 
 FAILED: Final = 1
 INVALID: Final = 2
@@ -31,18 +42,6 @@ def _masked(text: str) -> str:
 
 
 def _failure_of(error: Exception) -> Failure | None:
-    from gateway.appliance.image.plan import BuildError
-    from gateway.appliance.service_install import ServiceError
-    from gateway.broker.store.admin.queue_reader import QueueError
-    from gateway.broker.store.db.connection import StoreError
-    from gateway.broker_access.backup import BackupError, VersionError
-    from gateway.common.auth.ca import CertificateError, SubjectError
-    from gateway.common.auth.passwords import AuthError, UserError
-    from gateway.common.auth.policy import AccessError
-    from gateway.common.auth.tokens import HolderError, TokenError
-    from gateway.common.installation.privileged import PrivilegedError  # only a failure pays for these imports
-    from gateway.common.settings.table import SettingsError
-
     if isinstance(error, SettingsError | UsageError | VersionError | UserError | HolderError | SubjectError):
         return Failure(INVALID, str(error))
     if isinstance(error, UnicodeEncodeError):  # an argument may be any bytes

@@ -14,6 +14,7 @@ from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, Us
 from gateway.common.messages import message
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
 from gateway.manage.draft import Draft
+lazy from gateway.common.settings import file
 
 
 class Caller(NamedTuple):
@@ -83,8 +84,6 @@ class Gateway:
         return ""
 
     def _last_valid_settings(self) -> Settings | None:
-        from gateway.common.settings import file  # most commands do not need tomlkit
-
         path = self.sources.config
         if path is not None and (text := file.last_valid(path)) is not None:
             with contextlib.suppress(SettingsError):

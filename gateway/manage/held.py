@@ -4,7 +4,7 @@ import secrets
 import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Generic, TypeVar, final
+from typing import TypeVar, final
 
 from gateway.common.errors import RefusedError
 
@@ -12,7 +12,7 @@ T = TypeVar("T")
 
 
 @final
-class _Entry(Generic[T]):
+class _Entry[T]:
     def __init__(self, opening: AbstractContextManager[T]) -> None:
         self.closing = ExitStack()
         self.value = self.closing.enter_context(opening)
@@ -21,7 +21,7 @@ class _Entry(Generic[T]):
 
 
 @final
-class Held(Generic[T]):
+class Held[T]:
     """A registry of at most ``limit`` open objects, by random ID. ``what`` names one in errors. Methods raise
     RefusedError.
     """

@@ -16,7 +16,7 @@ import types
 import typing
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from typing import Any, BinaryIO, Concatenate, Final, Generic, NamedTuple, ParamSpec, TypeVar, final
+from typing import Any, BinaryIO, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, final
 
 from gateway.common.errors import ForbiddenError
 from gateway.common.settings.lock import settings_lock
@@ -64,7 +64,7 @@ class Range(NamedTuple):
 
 @final
 @dataclasses.dataclass(frozen=True, eq=False)
-class Operation(Generic[P, R]):
+class Operation[**P, R]:
     function: Callable[Concatenate[Gateway, P], R]
     method: str
     path: str  # below PREFIX

@@ -54,7 +54,7 @@ class Place:
         self.rated: bool = False  # in its rows, a number after the value is a quality
         self.boxed: bool = False  # each of its members is a list, even a single value
 
-    def within(self, name: str, key: object) -> "Place":
+    def within(self, name: str, key: object) -> Place:
         """Return the place one level down; a ``name`` of "" adds nothing to the values' names."""
         if self.depth >= DEPTH_MAX:
             raise UnreadableError(TOO_DEEP)

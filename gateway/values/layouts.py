@@ -3,11 +3,11 @@
 These layouts are rows of cells, objects of labels, and readings with companion fields.
 """
 
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from gateway.common.base.value_options import Options
 
-Pairs: TypeAlias = tuple[tuple[str, Any], ...]
+type Pairs = tuple[tuple[str, Any], ...]
 
 WILDCARD: Final = "*"  # in a field option, it stands for the name of each reading
 _SKIPPED: Final = "-"  # in place of a column's name

@@ -76,7 +76,7 @@ class Layout:
         self.per_metric = per_metric
         self._levels = max(levels_max - base.count("/") - 1, 1) if levels_max else 0
 
-    def equals(self, other: "Layout") -> bool:
+    def equals(self, other: Layout) -> bool:
         return self.base == other.base and self.per_metric == other.per_metric
 
     def topic_of(self, name: str) -> str:
@@ -275,7 +275,7 @@ class UsualReader(SteppedReading):
         if not self.has_failed:
             try:
                 return self._read(self.result.work + work)
-            except (UnusualError, UnreadableError):
+            except UnusualError, UnreadableError:
                 self.has_failed = True
             except Exception:  # a defect; whoever shares the reading must not go on without this metric
                 self.has_failed = True

@@ -151,7 +151,7 @@ class Cursor:
     def name(self) -> str:
         return self._text(self._name_at, self._name_end)
 
-    def members(self) -> "Cursor | None":
+    def members(self) -> Cursor | None:
         """Return a cursor for the members of a template, which have the same field as a payload's metrics."""
         if self._template_end == 0:
             return None

@@ -142,7 +142,7 @@ class Access:
         try:
             fields, signed = self._cookies.loads(request.cookies.get(COOKIE, ""), VIEWER_LOGIN_S, return_timestamp=True)
             user, session, mark = fields
-        except (BadData, ValueError, TypeError):
+        except BadData, ValueError, TypeError:
             return Visitor("", secrets.token_urlsafe(16), True)
         if utc_ms() / 1000 - signed.timestamp() > self._login_s(user):  # by the present role
             return Visitor("", secrets.token_urlsafe(16), True)

@@ -188,7 +188,7 @@ async def _json_body(request: Request, when_empty: str = "", most: int = BYTES_M
         json.dumps(found, ensure_ascii=False, allow_nan=False).encode()  # rejects NaN and lone surrogates
     except TimeoutError:
         raise HttpError(408, "the request timed out") from None
-    except (ClientDisconnect, ValueError, RecursionError):
+    except ClientDisconnect, ValueError, RecursionError:
         raise invalid from None
     if not isinstance(found, dict):
         raise invalid

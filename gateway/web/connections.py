@@ -27,7 +27,7 @@ def trust(request: Request) -> None:
 class Connection:
     """One accepted socket, from before its TLS handshake."""
 
-    def __init__(self, sock: socket.socket, host: str, among: dict["Connection", None]) -> None:
+    def __init__(self, sock: socket.socket, host: str, among: dict[Connection, None]) -> None:
         self.sock = sock
         self.address = network_of(host)
         self.is_trusted = False

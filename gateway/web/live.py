@@ -25,7 +25,7 @@ async def live(state: PageState, request: Request) -> Response:
     return StreamingResponse(with_heartbeat(_events(state, request, name, subject)), media_type="text/event-stream")
 
 
-async def with_heartbeat(events: AsyncGenerator[str, None]) -> AsyncIterator[str]:
+async def with_heartbeat(events: AsyncGenerator[str]) -> AsyncIterator[str]:
     """Add an event to each pause, also while a view takes long, so that a page can tell a silent link."""
     coming = asyncio.ensure_future(anext(events, None))
     try:
@@ -43,7 +43,7 @@ async def with_heartbeat(events: AsyncGenerator[str, None]) -> AsyncIterator[str
             await events.aclose()
 
 
-async def _events(state: PageState, request: Request, name: str, subject: str) -> AsyncGenerator[str, None]:
+async def _events(state: PageState, request: Request, name: str, subject: str) -> AsyncGenerator[str]:
     sent_view = sent_more = sent_line = token = ""
     only_viewed = state.access.only_views(state.access.visitor(request))
     state.poll.look()

@@ -24,7 +24,7 @@ class Logouts:
             self._users = {session: str(user) for session, user in json.loads(self._path.read_bytes()).items()}
         except FileNotFoundError:
             pass
-        except (OSError, ValueError, AttributeError):
+        except OSError, ValueError, AttributeError:
             self.is_damaged = True
 
     def __contains__(self, session: str) -> bool:

@@ -18,6 +18,7 @@ from gateway.web.page_state import PageState
 from gateway.web.pages import Form, PageHandlers
 from gateway.web.render import Values
 from gateway.web.views.machines import Machine, condition_of
+lazy from gateway.manage.trend import last_hour as trends  # it loads the Sparkplug decoder
 
 TAGS_MAX: Final = 8  # the cards of a machine's page
 TRENDS_S: Final = 60.0
@@ -28,9 +29,7 @@ FILTERS_MAX: Final = 50  # of one machine
 @operation("GET", "/source/trends.json", OPERATOR, slow=True, for_viewers=True)
 def last_hour(gateway: Gateway, series: list[str], tags: list[str]) -> object:
     """It is no route of the API. As an operation, it has the role, the ACL and the limits of the history's trend."""
-    from gateway.manage.trend import last_hour  # it loads the Sparkplug decoder
-
-    return last_hour.last_hour(gateway, topic_selection(gateway, "#"), list(zip(series, tags, strict=False)))
+    return trends.last_hour(gateway, topic_selection(gateway, "#"), list(zip(series, tags, strict=False)))
 
 
 @final

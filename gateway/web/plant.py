@@ -96,7 +96,7 @@ class Plant:
         """Return the recorded messages of the sources, as of now."""
         try:
             return _counts(await self._control.ask(commands.traffic.call()))
-        except (NoBrokerError, RefusedError):
+        except NoBrokerError, RefusedError:
             return []
 
     async def overview(self, is_admin: bool) -> SourceOverview:
@@ -104,7 +104,9 @@ class Plant:
         settings = await self._saved.last_valid()
         facts = await self._answer(commands.source_facts, None, NO_FACTS)
         counted = await self._answer(commands.traffic, self._traffic_of, _Traffic({}, FilterIndex()))
-        if not self._joined_from or not all(map(operator.is_, self._joined_from, (settings, facts, counted))):
+        if not self._joined_from or not all(
+            map(operator.is_, self._joined_from, (settings, facts, counted), strict=False)
+        ):
             self._overview = await asyncio.to_thread(self._join, settings, facts, counted)
             self._joined_from, self._groups = (settings, facts, counted), {}
         return self._overview if is_admin else without_accounts(self._overview)
@@ -192,7 +194,7 @@ class Plant:
     async def _answer(self, command: Command[[], Result], made: Callable[[Result], T] | None, absent: T) -> T:
         try:
             found: T = await self._ask(command.call(), made)
-        except (NoBrokerError, RefusedError):
+        except NoBrokerError, RefusedError:
             return absent
         return found
 

@@ -91,5 +91,5 @@ def _shown(text: str) -> list[tuple[str, dict[str, str]]]:
         return [
             (str(key), {str(column): str(cell) for column, cell in cells.items()}) for key, cells in json.loads(text)
         ]
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         return []

@@ -7,7 +7,7 @@ x-logging: &logging
 
 services:
   forebay:
-    image: forebay:0.10.0
+    image: forebay:0.11.0
     hostname: forebay
     restart: always
     logging: *logging

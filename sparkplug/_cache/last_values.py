@@ -335,7 +335,7 @@ class NodeCache:
         return {"sources": sources, "changed_at": self.changed_at, "cursor": self.cursor, "bd_seq": self.bd_seq}
 
     @classmethod
-    def restore(cls, snapshot: dict[str, Any], budget: Budget | None = None) -> "NodeCache":
+    def restore(cls, snapshot: dict[str, Any], budget: Budget | None = None) -> NodeCache:
         """Rebuild a cache. Raises ValueError, KeyError or TypeError for an invalid snapshot."""
         cache = cls(budget)
         cache.changed_at, cache.bd_seq = int(snapshot["changed_at"]), snapshot["bd_seq"]

@@ -84,7 +84,7 @@ def pack(value: object, datatype: int) -> bytes:
     return struct.pack(f"<{len(value)}{letter}", *value)
 
 
-def _pack_booleans(value: "list[Any] | tuple[Any, ...]") -> bytes:
+def _pack_booleans(value: list[Any] | tuple[Any, ...]) -> bytes:
     packed = bytearray((len(value) + 7) // 8)
     for index, bit in enumerate(value):
         if not isinstance(bit, bool):
@@ -94,7 +94,7 @@ def _pack_booleans(value: "list[Any] | tuple[Any, ...]") -> bytes:
     return len(value).to_bytes(4, "little") + bytes(packed)
 
 
-def _pack_strings(value: "list[Any] | tuple[Any, ...]") -> bytes:
+def _pack_strings(value: list[Any] | tuple[Any, ...]) -> bytes:
     packed = bytearray()
     for string in value:
         if not isinstance(string, str):

@@ -13,6 +13,7 @@ from sparkplug.model import Metric, Payload, PayloadError
 from sparkplug.payload import decode
 from sparkplug.sequence import SEQ_COUNT, Reorder, Verdict, due
 from sparkplug.topic import MessageType, NodeId, Topic
+lazy from sparkplug._host.invalid_values import as_null  # it imports protobuf
 
 _EARLY_MAX: Final = 256  # messages kept until the birth that they belong to
 _EARLY_BYTES_MAX: Final = 1_000_000
@@ -76,8 +77,6 @@ class NodeView:
         except PayloadError:
             if topic.type not in (MessageType.NBIRTH, MessageType.DBIRTH):
                 raise
-        from sparkplug._host.invalid_values import as_null  # it imports protobuf
-
         data, faults = as_null(data)
         return [*self._receive(topic, data, now), *(Refused(str(topic), fault) for fault in faults)]
 

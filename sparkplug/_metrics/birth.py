@@ -80,7 +80,7 @@ class Birth:
         return Pb.FromString(self.data)
 
     @property
-    def former(self) -> "Birth | None":
+    def former(self) -> Birth | None:
         """The source's last birth with different metric definitions."""
         return next((birth for birth in reversed(self.earlier) if birth.shape != self.shape), None)
 
@@ -126,7 +126,7 @@ class Birth:
         keep_metrics(message, keeps)
         return unknown
 
-    def extends(self, other: "Birth") -> bool:
+    def extends(self, other: Birth) -> bool:
         """Tell whether this birth only adds metrics to another, so that it defines all data that follows the other."""
         return self._definitions() >= other._definitions()
 
@@ -187,7 +187,7 @@ class Birth:
         if born is not None and metric.HasField("template_value"):
             add_member_datatypes(metric.template_value, Pb.Template.FromString(born))
 
-    def adopt(self, message: Pb, other: "Birth") -> list[str]:
+    def adopt(self, message: Pb, other: Birth) -> list[str]:
         """Rewrite data that follows another birth to match this birth, by metric name and in place. Return the labels
         of removed metrics.
         """

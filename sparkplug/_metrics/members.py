@@ -5,7 +5,7 @@ alias. ``Members.nest`` rewrites all these into the first form, which is the onl
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Template
@@ -20,10 +20,10 @@ class Member(NamedTuple):
     name: str
     alias: int | None
     datatype: int
-    members: "dict[str, Member]"
+    members: dict[str, Member]
 
 
-Path: TypeAlias = tuple[Member, ...]
+type Path = tuple[Member, ...]
 """An instance, and the members that lead from it to one member."""
 
 

@@ -4,7 +4,7 @@ These functions work on protobuf messages, not on the model, so that vendor code
 """
 
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
@@ -12,7 +12,7 @@ from sparkplug._metrics.metric_table import GOOD, QUALITY, VENDOR_QUALITY
 from sparkplug.aware import split_fields
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 
-PbMetric: TypeAlias = Pb.Metric
+PbMetric = Pb.Metric
 
 PROPERTIES_MAX: Final = 256  # of a metric; data cannot add keys beyond it
 

@@ -2,15 +2,17 @@
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PropertySet, PropertyValue, Template
 from sparkplug.payload import decode
-
-if TYPE_CHECKING:  # protobuf is loaded only when it is needed
-    from sparkplug._metrics.members import Members
-    from sparkplug.sparkplug_b_pb2 import Payload as Pb
+lazy from sparkplug._codec.decoder import parse
+lazy from sparkplug._metrics.members import (
+    Members,  # protobuf is loaded only when it is needed
+    member_of_model,
+)
+lazy from sparkplug.sparkplug_b_pb2 import Payload as Pb  # protobuf is loaded only when it is needed
 
 REBIRTH: Final = "Node Control/Rebirth"
 BD_SEQ: Final = "bdSeq"
@@ -56,21 +58,17 @@ class Source:
         """Decode data or a command, with each member inside its instance and named. Raises PayloadError."""
         if not self.has_templates:
             return decode(data, types=self.types)
-        from sparkplug._codec.decoder import parse
-
         message = parse(data)
         self.nest_members(message)
         return decode(message.SerializeToString(), types=self.types)
 
-    def nest_members(self, message: "Pb") -> None:
+    def nest_members(self, message: Pb) -> None:
         """Put the members of data into their instances and name them, in place."""
         for raw in message.metrics:
             known = (self.by_alias.get(raw.alias) if raw.HasField("alias") else None) or self.metrics.get(raw.name)
             self.members().nest(raw, None if known is None else known.name)
 
-    def members(self) -> "Members":
-        from sparkplug._metrics.members import Members, member_of_model
-
+    def members(self) -> Members:
         if self._members is None:
             instances = [
                 metric

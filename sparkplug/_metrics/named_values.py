@@ -26,7 +26,7 @@ class _Definition(NamedTuple):
     name: str
     datatype: int
     unit: str | None
-    members: "dict[str, _Definition]"
+    members: dict[str, _Definition]
     alias: int | None
 
 

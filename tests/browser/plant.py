@@ -28,7 +28,7 @@ class SimulatedTraffic:
         self._ended = threading.Event()
         self._threads: list[threading.Thread] = []
 
-    def start(self, away: bool = True) -> "SimulatedTraffic":
+    def start(self, away: bool = True) -> SimulatedTraffic:
         self.collecting.set()
         for name in ("historian", "historian-away")[: 1 + away]:
             with Wire.connect(self._port, name, clean=False) as wire:

@@ -78,7 +78,10 @@ def morning(browser, tmp_path_factory):
         sign_in(page := next(pages), stand)
         see(page, "120 of 120 sources sending")
         traffic.off = {one.name for one in silent}
-        wait_for(lambda: len(lines := problems_of(page)) == 3 and all(map(str.endswith, lines, PROBLEMS)), page.content)
+        wait_for(
+            lambda: len(lines := problems_of(page)) == 3 and all(map(str.endswith, lines, PROBLEMS, strict=False)),
+            page.content,
+        )
         see(page, "101 of 120 sources sending")
         login = page.context.storage_state()
         next(pages, None)

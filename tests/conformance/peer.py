@@ -40,7 +40,7 @@ class Host(Protocol):
 
 @final
 class TcpLink:
-    def __init__(self, host: "TcpHost") -> None:
+    def __init__(self, host: TcpHost) -> None:
         self.sock = socket.create_connection(("127.0.0.1", host.server.port), 5)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 

@@ -151,7 +151,7 @@ class Agent:
             link = socket.socket(socket.AF_UNIX)
             try:
                 link.connect(str(self._path))
-            except (FileNotFoundError, ConnectionRefusedError):
+            except FileNotFoundError, ConnectionRefusedError:
                 link.close()
                 if time.monotonic() > end:
                     raise

@@ -108,7 +108,7 @@ class Appliance:
             try:
                 connect("", clean=True).close()
                 break
-            except (OSError, WireError):
+            except OSError, WireError:
                 assert time.monotonic() < end, "the gateway does not answer"
                 time.sleep(1)
         return connect(client_id, clean=clean, present=present)

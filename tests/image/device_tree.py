@@ -21,7 +21,7 @@ _CELLS: Final = {  # property with references -> property of what is referred to
 class Node:
     """A device tree node. ``values`` has its properties as bytes."""
 
-    def __init__(self, name: str, up: "Node | None" = None) -> None:
+    def __init__(self, name: str, up: Node | None = None) -> None:
         self.name = name
         self.up = up
         self.values: dict[str, bytes] = {}
@@ -38,7 +38,7 @@ class Node:
     def is_used(self) -> bool:
         return self.values.get("status", b"okay\0").rstrip(b"\0") in (b"okay", b"ok")
 
-    def all(self) -> Iterator["Node"]:
+    def all(self) -> Iterator[Node]:
         """Yield this node and its descendants."""
         yield self
         for node in self.below:

@@ -123,7 +123,7 @@ def test_power_cut_loses_no_acknowledged_message(gateway: Machine) -> None:
                 pid = publisher.publish("line4/count", b"%d" % number, 1)
                 publisher.wait_for(mqtt.PUBACK, 60, pid=pid)
                 acknowledged.append(number)
-        except (OSError, WireError):  # the plug was pulled
+        except OSError, WireError:  # the plug was pulled
             return
 
     thread = threading.Thread(target=publish)

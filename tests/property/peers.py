@@ -13,7 +13,7 @@ PERSISTENT_S = 1000
 class Link:
     """One connection; what the broker writes waits in ``unsent`` while the peer does not read."""
 
-    def __init__(self, client: Connection, peer: "Receiver | Sender") -> None:
+    def __init__(self, client: Connection, peer: Receiver | Sender) -> None:
         self.client = client
         self.peer = peer
         self.unsent = bytearray()

@@ -16,7 +16,7 @@ PEM = serialization.Encoding.PEM
 class Party:
     """A key and its certificate. Validity is in days from now."""
 
-    def __init__(self, name: str, issuer: "Party | None" = None, days: tuple[int, int] = (-1, 400), ca: bool = True):
+    def __init__(self, name: str, issuer: Party | None = None, days: tuple[int, int] = (-1, 400), ca: bool = True):
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
         issuer = issuer or self

@@ -60,7 +60,7 @@ def _install(peer: Peer) -> str:
     return ""
 
 
-def start(peer: Peer, port: int, plan: dict[str, Any]) -> "subprocess.Popen[str]":
+def start(peer: Peer, port: int, plan: dict[str, Any]) -> subprocess.Popen[str]:
     """Start the peer's process with a plan."""
     program = str(HERE / "clients" / peer.program)
     # its protobuf and paho, not ours

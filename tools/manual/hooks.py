@@ -19,6 +19,8 @@ from markdown.util import AtomicString
 from markdown_it import MarkdownIt
 from properdocs.plugins import event_priority
 
+lazy from gateway.cli.monitor.finding_reference import with_table
+
 ROOT: Final = Path(__file__).resolve().parents[2]
 FOR_DEVELOPERS: Final = "## For developers\n"
 _LINK_TO_A_PAGE: Final = re.compile(r"\[(?P<text>[^\]]+)\]\((?P<path>[\w./-]+\.md)(?P<anchor>#[^)]*)?\)")
@@ -96,8 +98,6 @@ def on_files(files: Any, config: Any) -> None:
 
 def with_current_findings(page: str) -> str:
     sys.path.insert(0, str(ROOT))  # a wheel's build has not installed the package
-    from gateway.cli.monitor.finding_reference import with_table
-
     return with_table(page)
 
 

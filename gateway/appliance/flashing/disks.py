@@ -42,7 +42,7 @@ class Disk:
     parent: str
     mounts: list[str] = field(default_factory=list)  # with those of its partitions, and of what is inside of them
     uuids: set[str] = field(default_factory=set)
-    parts: list["Disk"] = field(default_factory=list)
+    parts: list[Disk] = field(default_factory=list)
 
     def shown(self) -> str:
         """Describe the disk in one line: its model, size and identity."""

@@ -3,18 +3,13 @@
 import gzip
 import lzma
 import os
-import sys
 import zlib
+from compression import zstd
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final, Self, cast, final
 
 from gateway.common.errors import os_errors_as
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 _MAGICS: Final = ((b"\x28\xb5\x2f\xfd", "zst"), (b"\xfd7zXZ\x00", "xz"), (b"\x1f\x8b", "gz"))
 _HEAD_BYTES: Final = 18  # the longest zstd frame header

@@ -48,7 +48,7 @@ def source_epoch(tree: Path) -> int:
         command = ["git", "-C", str(tree), "log", "-1", "--format=%ct"]
         try:
             given = subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             raise BuildError(f"{tree}: no git history: set SOURCE_DATE_EPOCH, in seconds") from None
     if not given.isdecimal():
         raise BuildError(f"SOURCE_DATE_EPOCH = {given}: expected a number of seconds")

@@ -61,7 +61,7 @@ def old_signing(images: Path) -> Signing | None:
     folder = images / "signing"
     try:
         signing = open_signing(folder)
-    except (BuildError, PermissionError):
+    except BuildError, PermissionError:
         return None
     if folder.stat().st_uid not in (0, os.geteuid()):  # anybody can create folders in /var/tmp
         raise BuildError(f"{folder}: these keys belong to another user; to use them, set {FOLDER_VARIABLE}={folder}")

@@ -62,7 +62,7 @@ def verify(image: Path, authority: Path) -> Manifest:
         table: Manifest = json.loads(text.read_text())
         rows = {str(row["name"]): (int(row["bytes"]), str(row["sha256"])) for row in table["files"]}
         disk = int(table["disk"]["bytes"]), str(table["disk"]["sha256"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise BuildError(f"{text}: signed, but not the manifest of an image") from None
     if image.name.endswith(".img"):
         rows[image.name] = disk

@@ -22,7 +22,7 @@ def load(folder: Path) -> Memory:
     try:
         saved = json.loads((folder / _FILE).read_bytes())
         return Memory(**{key: saved[key] for key in Memory._fields if key in saved})
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return Memory()
 
 

@@ -7,15 +7,23 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gateway.common.control import commands
 from gateway.common.control.declaration import Call, Result
 from gateway.common.errors import NoBrokerError, RefusedError, reraised
-
-if TYPE_CHECKING:
-    from gateway.common.settings.table import Settings
-    from gateway.common.status.resend import Resend
+lazy from gateway.broker.history import tail
+lazy from gateway.broker.report import witness
+lazy from gateway.broker.store.admin import stale
+lazy from gateway.broker.store.admin.history_files import FOLDER, MANIFEST
+lazy from gateway.broker.store.db.connection import DATABASE, JOURNAL
+lazy from gateway.broker.store.space import NoRoomError, room_of
+lazy from gateway.broker_access.control_client import ask
+lazy from gateway.common.installation import audit_log
+lazy from gateway.common.settings.gateway_name import RANDOM_NAME_FILE, TAKEN_NAMES_FILE
+lazy from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
+lazy from gateway.common.status.resend import Resend
+lazy from gateway.common.system.clock import read_clocks
 
 BROKER_WAIT_S: Final = 180
 _POLL_S: Final = 0.25
@@ -27,9 +35,6 @@ class RescueError(Exception):
 
 def note_doubt(data_dir: Path) -> None:
     """Have the stopped broker record a gap from its last records to its next start. Raises RescueError."""
-    from gateway.broker.store.admin import stale
-    from gateway.broker.store.db.connection import DATABASE
-
     with _as_rescue_error():
         if (data_dir / DATABASE).exists():
             stale.note(data_dir)
@@ -43,12 +48,6 @@ def note_split(config: Path, since_ms: int) -> None:
 
 def files_to_rescue(data_dir: Path, since_ms: int) -> list[str]:
     """List the files of a stopped broker that ``deliver`` needs, relative to its folder. Raises RescueError."""
-    from gateway.broker.history import tail
-    from gateway.broker.report import witness
-    from gateway.broker.store.admin.history_files import FOLDER, MANIFEST
-    from gateway.broker.store.db.connection import DATABASE, JOURNAL
-    from gateway.common.settings.gateway_name import RANDOM_NAME_FILE, TAKEN_NAMES_FILE
-
     with _as_rescue_error():
         if not (data_dir / DATABASE).exists():
             return []
@@ -61,8 +60,6 @@ def files_to_rescue(data_dir: Path, since_ms: int) -> list[str]:
 
 def require_room(config: Path, size_bytes: int) -> None:
     """Raise RescueError unless the data folder has room for the other box's files."""
-    from gateway.broker.store.space import NoRoomError, room_of
-
     settings = _settings_in(config)
     with _as_rescue_error():
         try:
@@ -90,8 +87,6 @@ def deliver(config: Path, folder: Path, since_ms: int) -> int:
 
 def _ask(control_socket: Path, request: Call[Result]) -> Result:
     """Wait for a broker that is starting or busy."""
-    from gateway.broker_access.control_client import ask
-
     deadline = time.monotonic() + BROKER_WAIT_S
     while time.monotonic() < deadline:
         with suppress(NoBrokerError):
@@ -100,10 +95,7 @@ def _ask(control_socket: Path, request: Call[Result]) -> Result:
     return ask(control_socket, request)
 
 
-def _audit(data_dir: Path, state: "Resend") -> None:
-    from gateway.common.installation import audit_log
-    from gateway.common.system.clock import read_clocks
-
+def _audit(data_dir: Path, state: Resend) -> None:
     entry = audit_log.AuditEntry(
         time_ms=read_clocks().wall_ms,
         author="the pair",
@@ -117,9 +109,7 @@ def _audit(data_dir: Path, state: "Resend") -> None:
         audit_log.append(data_dir, entry)
 
 
-def _settings_in(config: Path) -> "Settings":
-    from gateway.common.settings.table import SettingsError, SettingsOrigins, load
-
+def _settings_in(config: Path) -> Settings:
     try:
         return load(SettingsOrigins(config))
     except SettingsError as error:

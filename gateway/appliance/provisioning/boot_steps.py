@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
+lazy import pwd  # a card is also checked on Windows
 
 from gateway.appliance import systemd
 from gateway.appliance.fat_mount import writable
@@ -113,8 +114,6 @@ def _reporting_failure(say: Callable[[str], None]) -> Iterator[None]:
 
 def give_all() -> bool:
     """Make the gateway's user own the files that root wrote. Return False if that user does not exist."""
-    import pwd  # a card is also checked on Windows
-
     try:
         entry = pwd.getpwnam(USER)
     except KeyError:

@@ -327,7 +327,7 @@ def wiped(data: bytes, is_stored: Callable[[str, str], bool]) -> bytes:
     toml_file.load(data)  # its errors quote no password
     try:
         document = tomlkit.parse(decode(data))
-    except (tomlkit.exceptions.TOMLKitError, RecursionError):
+    except tomlkit.exceptions.TOMLKitError, RecursionError:
         raise ValueError("the file cannot be edited") from None
     count = 0
     for section, value in document.items():

@@ -41,7 +41,7 @@ class ConsoleLogin:
                 return choice
             try:
                 return not setup_code.is_needed(Passwords(self._places.users), Access(self._places.access))
-            except (AuthError, AccessError):  # there may be an admin
+            except AuthError, AccessError:  # there may be an admin
                 return True
 
     def _choice(self) -> bool | str:

@@ -50,7 +50,7 @@ class Host:
             del wifi["password"]
         return {"hostname": self.hostname, "network": topology.as_tables(self.networks), "wifi": wifi}
 
-    def changed(self, changes: Mapping[str, Any]) -> "Host":
+    def changed(self, changes: Mapping[str, Any]) -> Host:
         """Replace the given parts; None removes a table. Raises CardError."""
         host = self
         for key, value in changes.items():
@@ -131,7 +131,7 @@ def damaged_networks(folder: Path) -> list[str]:
 def _text(path: Path) -> str | None:
     try:
         return path.read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return None
 
 

@@ -95,7 +95,7 @@ def _is_ours(fat: Path) -> bool:
         return True
     try:
         return fingerprint(read_chain(fat / CA_FILE)[0].der).encode() in (fat / FINGERPRINT_FILE).read_bytes()
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return False
 
 

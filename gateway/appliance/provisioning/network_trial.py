@@ -83,7 +83,7 @@ def revert(folder: Path, trial_id: str = "") -> bool:
 def _read(folder: Path) -> _Stored | None:
     try:
         return cast(_Stored, dict(json.loads((folder / FILE).read_bytes())))
-    except (FileNotFoundError, ValueError, TypeError):  # if it is damaged, there is nothing to go back to
+    except FileNotFoundError, ValueError, TypeError:  # if it is damaged, there is nothing to go back to
         return None
 
 

@@ -101,7 +101,7 @@ def is_on_card(fat: Path) -> bool:
 def stored(own: Path) -> PairSection | None:
     try:
         return parse_pair(json.loads((own / FOLDER / _FILE).read_bytes()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

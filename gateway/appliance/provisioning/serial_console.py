@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
+lazy import termios  # a card is also checked on Windows
 
 from gateway.appliance.provisioning.host import HOSTNAME
 from gateway.appliance.provisioning.network import CardError
@@ -61,7 +62,7 @@ def is_used_by_input(port: Path, settings: Path) -> bool:
     """Tell whether an input names the port. Only the addresses are read, so other settings may be invalid."""
     try:
         inputs = toml_file.load(earlier_toml.brought_forward(settings.read_bytes())).get("input", [])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     for row in inputs if isinstance(inputs, list) else []:
         with contextlib.suppress(ValueError, KeyError, TypeError, AttributeError):
@@ -81,8 +82,6 @@ def open_first(ports: Sequence[Path], settings: Path) -> tuple[Path, int] | None
 
 def _open(port: Path) -> int | None:
     """Set the port up for a terminal with 115200 baud, 8N1. A PC has /dev/ttyS0 even without the hardware."""
-    import termios  # a card is also checked on Windows
-
     try:
         # The end of a process hangs up its controlling terminal, also for an input that has just opened the port.
         descriptor = os.open(port, os.O_RDWR | os.O_NOCTTY | os.O_NONBLOCK)

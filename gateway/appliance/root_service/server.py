@@ -134,7 +134,7 @@ def _receive(connection: socket.socket) -> tuple[str, dict[str, Any], int | None
         verb, arguments = request["verb"], request["arguments"]
         if not isinstance(verb, str) or not isinstance(arguments, dict):
             raise TypeError
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         raise PrivilegedError("expected one line of JSON with a verb and its arguments") from None
     return verb, arguments, descriptors[0] if descriptors else None
 

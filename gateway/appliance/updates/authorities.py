@@ -7,6 +7,8 @@ updates.
 from pathlib import Path
 from typing import Final
 
+lazy from cryptography import x509
+
 from gateway.common.auth.certificates import read_chain
 from gateway.common.installation.slots import Appliance
 from gateway.common.status.appliance import UpdateAuthority
@@ -50,16 +52,12 @@ def listing(where: Appliance) -> list[UpdateAuthority]:
 
 
 def describe(certificate: pem.Certificate, is_built_in: bool = False) -> UpdateAuthority:
-    from cryptography import x509  # it is large, and an update does not need it
-
     name = x509.load_der_x509_certificate(certificate.der).subject.rfc4514_string().removeprefix("CN=")
     return {"name": name, "fingerprint": fingerprint(certificate.der), "built_in": is_built_in}
 
 
 def parse(data: bytes) -> pem.Certificate:
     """Return the one root CA certificate in a file. Raises AuthorityError."""
-    from cryptography import x509
-
     expected = "expected the certificate of the CA that signs the updates, such as a release's signing-ca.crt"
     try:
         found = certificate_files.parse(data)
@@ -73,7 +71,7 @@ def parse(data: bytes) -> pem.Certificate:
         certificate = x509.load_der_x509_certificate(found.certificates[0].der)
         is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
         is_root = is_ca and certificate.issuer == certificate.subject
-    except (ValueError, x509.ExtensionNotFound):
+    except ValueError, x509.ExtensionNotFound:
         is_root = False
     if not is_root:
         raise AuthorityError(f"the certificate does not belong to a root CA: {expected}")

@@ -88,7 +88,7 @@ async def _connected(
 def _tunnel_to(control: Path, timeout_s: float) -> socket.socket:
     try:
         return open_tunnel(control, timeout_s, vouched=False, fallback=False)
-    except (TimeoutError, ConnectionResetError, BrokenPipeError):
+    except TimeoutError, ConnectionResetError, BrokenPipeError:
         raise  # the broker runs, but does not answer
     except OSError as error:
         if elsewhere(control).is_socket():

@@ -88,7 +88,7 @@ def read_history(folder: Path) -> UpdateHistory:
             Pending(**document["pending"]) if document["pending"] is not None else None,
             [FinishedUpdate(**row) for row in document["ended"]],
         )
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         return UpdateHistory(folder)
 
 

@@ -47,7 +47,7 @@ class ImportPort:
         self._core = core
         self._now: int = 0
 
-    def at(self, now: int) -> "ImportPort":
+    def at(self, now: int) -> ImportPort:
         """Set the monotonic time of the import, and return this port."""
         self._now = now
         return self

@@ -65,7 +65,7 @@ class Read:
 
 @final
 class StreamPolicy(Policy):
-    def __init__(self, core: Core, session: Session, kind: "StreamKind") -> None:
+    def __init__(self, core: Core, session: Session, kind: StreamKind) -> None:
         super().__init__()
         self._core = core
         self._session = session

@@ -25,7 +25,7 @@ def has_message(folder: Path, offset: int, wanted_fingerprint: str, scratch: Pat
         return any(fingerprint(stored.message) == wanted_fingerprint for stored in messages)
 
 
-def only_in_twin(twin: Reading, since: int, data_dir: Path, end: int) -> Generator[StoredMessage, None, None]:
+def only_in_twin(twin: Reading, since: int, data_dir: Path, end: int) -> Generator[StoredMessage]:
     """Yield its recent and its undelivered messages, unless the running broker has them below the offset ``end``."""
     candidates = _recent_or_undelivered(twin, since)
     first = next(candidates, None)

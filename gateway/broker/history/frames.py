@@ -5,15 +5,10 @@ nor a sector of a deleted file, passes for one.
 """
 
 import os
-import sys
+from compression import zstd
 from struct import Struct
 from typing import Final, NamedTuple, final
 from zlib import crc32
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 MAGIC: Final = b"FBH"
 VERSION: Final = 1

@@ -146,7 +146,7 @@ def to_json(record: object) -> bytes:
     return json.dumps(record, separators=(",", ":")).encode()
 
 
-def from_json(data: bytes, build: Callable[[Any], T]) -> T:
+def from_json[T](data: bytes, build: Callable[[Any], T]) -> T:
     """Raises DamageError."""
     with reraised((ValueError, TypeError, LookupError, RecursionError), as_=DamageError, about="an index is invalid"):
         return build(json.loads(data))

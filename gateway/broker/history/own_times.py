@@ -18,6 +18,8 @@ from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, Sou
 from gateway.values.model import Value
 from gateway.values.reader import Reading
 from gateway.values.sparkplug_wire import UnusualError, timestamps_in
+lazy from sparkplug._codec import compression  # protobuf takes several megabytes
+lazy from sparkplug.model import PayloadError
 
 # One JSON object without nesting or escapes. With the default options, only a date can give its values a time.
 _FLAT_OBJECT: Final = re.compile(rb'\{"[^{\[\\]*')
@@ -90,9 +92,10 @@ def _of_sparkplug(payload: bytes) -> Iterable[int]:
     try:
         return timestamps_in(payload)
     except UnusualError:
-        from sparkplug._codec import compression  # protobuf takes several megabytes
-        from sparkplug.model import PayloadError
+        return _of_unusual_sparkplug(payload)
 
+
+def _of_unusual_sparkplug(payload: bytes) -> Iterable[int]:
     try:
         content = compression.read(payload)
     except PayloadError:

@@ -68,7 +68,7 @@ class Sent(NamedTuple):
     sender: MachineRecord
     login: str  # with which it was sent, if that is an added device's or an input's
 
-    def has_given_way_to(self, other: "Sent") -> bool:
+    def has_given_way_to(self, other: Sent) -> bool:
         return self.times.last <= other.times.first + OVERLAP_MS and self.times.last < other.times.last
 
 

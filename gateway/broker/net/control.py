@@ -174,7 +174,7 @@ def _refusal(error: CommandError) -> str:
     return json.dumps({"ok": False, "error": str(error), **({"parts": parts} if parts else {})}) + "\n"
 
 
-def _outcome(done: "asyncio.Future[Any]") -> Iterator[str]:
+def _outcome(done: asyncio.Future[Any]) -> Iterator[str]:
     try:
         result = done.result()
     except CommandError as e:
@@ -222,7 +222,7 @@ class ControlServer:
         self._server = server
 
     @classmethod
-    async def start(cls, path: Path, handler: Handler) -> "ControlServer":
+    async def start(cls, path: Path, handler: Handler) -> ControlServer:
         """Listen at ``path``, or at elsewhere() if its directory is missing or not writable. Raises OSError."""
         try:
             sock = listen(path)

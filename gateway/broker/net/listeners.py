@@ -21,6 +21,7 @@ from gateway.common.base.acl import DEFAULT_REALM, NETWORK_REALM
 from gateway.common.base.token_bucket import Bucket
 from gateway.common.status.sessions import NOT_ADMITTED, TLS_FAILED
 from gateway.common.util.log import Log
+lazy from gateway.broker.net.websocket import ServerWebSocket
 
 BACKLOG: Final = 4096  # the kernel cuts it to net.core.somaxconn
 ACCEPTS_PER_TURN: Final = 16  # so that a connection burst does not delay connected clients
@@ -159,7 +160,7 @@ class Listener:
                 return
             try:
                 sock, address = self._sock.accept()
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 self._short = False  # the backlog is empty
                 return
             except OSError as e:
@@ -219,8 +220,6 @@ class Listener:
         self._turn.router.port(SourcePort).refusals.add(peer, "", "", why, self._turn.now(), code)
 
     def _over_websocket(self, mqtt: MqttProtocol, peer: str) -> asyncio.Protocol:
-        from gateway.broker.net.websocket import ServerWebSocket
-
         def refused(why: str) -> None:
             self._log.noise("no connection", f"{peer} handshake failed: {why}")
             self._note_refusal(peer, f"the WebSocket handshake failed: {why}")

@@ -42,7 +42,7 @@ class AheadReader(Protocol):
 class _Block:
     __slots__ = ("data", "owner", "slot")
 
-    def __init__(self, owner: "ReadAhead", data: bytes) -> None:
+    def __init__(self, owner: ReadAhead, data: bytes) -> None:
         self.owner: ReadAhead | None = owner  # None once it has been taken or dropped
         self.data: bytes | None = data  # None while only the spool has it
         self.slot = _NO_SLOT

@@ -77,7 +77,7 @@ class SmallClient(asyncio.Protocol):
         self._publishing = asyncio.Lock()
 
     @classmethod
-    async def through_tunnel(cls, tunnel: socket.socket, timeout_s: float | None) -> "SmallClient":
+    async def through_tunnel(cls, tunnel: socket.socket, timeout_s: float | None) -> SmallClient:
         """Return an MQTT 5.0 client that owns a socket from ``control_client.open_tunnel``."""
         client = cls(V5, timeout_s)
         await asyncio.get_running_loop().create_unix_connection(lambda: client, sock=tunnel)

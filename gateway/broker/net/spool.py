@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import IO, Final, NamedTuple, final
+lazy import tempfile
 
 from gateway.common.util.threads import in_thread
 
@@ -100,8 +101,6 @@ class Spool:
     def _write(self, writes: list[tuple[int, bytes]]) -> bool:
         """Write adjacent slots with one call, since the thread waits for the GIL after each call."""
         if self._file is None:
-            import tempfile  # few gateways need it
-
             self._file = tempfile.TemporaryFile(dir=self._folder, buffering=0)
         descriptor = self._file.fileno()
         if not self._may_grow_to((writes[-1][0] + 1) * BLOCK_BYTES, os.fstat(descriptor).st_size):

@@ -91,7 +91,7 @@ def validity_of(certificate: object) -> tuple[int, int]:
     fields = cast("dict[str, Any]", certificate)
     try:
         return ssl.cert_time_to_seconds(fields["notBefore"]), ssl.cert_time_to_seconds(fields["notAfter"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return 0, 0
 
 

@@ -13,6 +13,8 @@ import socket
 import ssl
 from typing import Any
 
+lazy import uvloop.loop
+
 from gateway.broker.net.connection import MqttProtocol, TlsSocket
 from gateway.broker.net.unread import unread_input
 
@@ -43,8 +45,6 @@ async def accept_tls(
 def _tls_class_of(loop: asyncio.AbstractEventLoop) -> type:
     if isinstance(loop, asyncio.BaseEventLoop):
         return asyncio.sslproto.SSLProtocol
-    import uvloop.loop
-
     tls_class: type = getattr(uvloop.loop, "SSLProtocol")  # noqa: B009  # uvloop's type stubs omit it
     return tls_class
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
+lazy import tempfile  # 0.5 MB with shutil, which the broker does not need on Linux
 
 from gateway.common.system.memory_file import memory_file
 from gateway.common.util import certificate_files, pem
@@ -114,8 +115,6 @@ def _as_file(bundle: pem.Bundle) -> Iterator[Path]:
                 file.flush()
                 yield Path(f"/proc/self/fd/{file.fileno()}")
         else:
-            import tempfile  # 0.5 MB with shutil, which the broker does not need on Linux
-
             with tempfile.TemporaryDirectory() as folder:
                 path = Path(folder) / "bundle.pem"
                 path.write_text(bundle.pem(), encoding="utf-8")

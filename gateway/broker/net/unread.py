@@ -2,16 +2,15 @@
 
 import os
 import sys
+lazy import fcntl  # the command imports this module on Windows too
+lazy import termios
 
 
 def unread_bytes(descriptor: int) -> int:
     """Return the size of the input that waits in a socket; 0 if the socket is closed."""
-    import fcntl  # the command imports this module on Windows too
-    import termios
-
     try:
         return int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

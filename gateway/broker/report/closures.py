@@ -55,7 +55,7 @@ def _unpack(data: bytes) -> Closure | None:
     try:
         closure = Closure(*json.loads(zlib.decompress(data))[: len(Closure._fields)])  # a later release may add fields
         return closure._replace(gaps=[ClosedGap(*gap) for gap in closure.gaps])
-    except (ValueError, TypeError, zlib.error):
+    except ValueError, TypeError, zlib.error:
         return None
 
 
@@ -63,7 +63,7 @@ def stored_ignored(rows: Mapping[str, bytes]) -> set[str]:
     """Return the client ids that an operator has taken out of the verdict."""
     try:
         return set(json.loads(rows.get(IGNORED_KEY, b"[]")))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return set()
 
 

@@ -153,7 +153,7 @@ class PeriodRecords:
             if hour <= last and hour + hours > first:
                 by_hour = self.totals.setdefault(id, {})
                 known = by_hour.get(hour)
-                by_hour[hour] = [*counts, 0] if known is None else [*map(int.__add__, known, counts), 0]
+                by_hour[hour] = [*counts, 0] if known is None else [*map(int.__add__, known, counts, strict=False), 0]
         for key, intervals in records.intervals.items():
             self._intervals.setdefault(key, []).extend(intervals)
 

@@ -73,11 +73,11 @@ def _count_current_values(destination: Destination, retained: Mapping[str, int])
     )
 
 
-def _guarded(method: Callable[["Recorder"], T]) -> Callable[["Recorder"], T | None]:
+def _guarded[T](method: Callable[[Recorder], T]) -> Callable[[Recorder], T | None]:
     """Keep a defect from stopping the commits or the timers. The records of that time then count as missing."""
 
     @functools.wraps(method)
-    def guarded(self: "Recorder") -> T | None:
+    def guarded(self: Recorder) -> T | None:
         since = self._reader.collected_at
         try:
             return method(self)

@@ -96,7 +96,7 @@ class Records:
         known = self.intervals.get(key)
         self.intervals[key] = joined([*(known or ()), *intervals], join_distance(key, join_ms))
 
-    def update(self, newer: "Records") -> None:
+    def update(self, newer: Records) -> None:
         for period, counts in newer.totals.items():
             self.add_totals(period, counts)
         for key, intervals in newer.intervals.items():
@@ -117,7 +117,7 @@ class Records:
         for intervals in self.intervals.values():
             yield from (intervals[0].first, intervals[-1].last)
 
-    def coarser(self, detail: Detail) -> "Records":
+    def coarser(self, detail: Detail) -> Records:
         """Return these records with less detail. No range becomes narrower."""
         made = Records()
         made.drops = self.drops
@@ -139,7 +139,7 @@ class Records:
             made._add(key, intervals, detail.join_ms)
         return made
 
-    def thinned(self, ids: Container[int], levels: int) -> "Records":
+    def thinned(self, ids: Container[int], levels: int) -> Records:
         """Return these records with less detail for some destinations only."""
         made, selected = Records(), Records()
         made.totals, made.drops = self.totals, self.drops
@@ -152,7 +152,7 @@ class Records:
         made.intervals |= selected.coarser(Detail(HOUR_MS, levels, 1)).intervals
         return made
 
-    def stepped(self, step: "RecordedStep") -> "Records":
+    def stepped(self, step: RecordedStep) -> Records:
         """Return these records with their times corrected for a step of the clock."""
         made = Records()
         made.drops = self.drops

@@ -3,7 +3,7 @@
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import accumulate
-from typing import Generic, TypeVar, final
+from typing import TypeVar, final
 
 from gateway.broker.machines.sources import ANY
 
@@ -14,7 +14,7 @@ Lifetime = tuple[list[str], int, int]  # of a subscriber: its filters, and the f
 
 
 @final
-class Spans(Generic[T]):
+class Spans[T]:
     """Items with a first and a last time."""
 
     def __init__(self, items: Iterable[Timed[T]]) -> None:
@@ -38,7 +38,7 @@ class Spans(Generic[T]):
 
 
 @final
-class _Level(Generic[T]):
+class _Level[T]:
     """A node in a tree of topic levels, with the items whose source ends there."""
 
     __slots__ = ("below", "items")
@@ -49,7 +49,7 @@ class _Level(Generic[T]):
 
 
 @final
-class Reach(Generic[T]):
+class Reach[T]:
     """Items with a source and a range of time, and the subscribers that they concern.
 
     An item is given as (source, first time, last time, item). It concerns a subscriber if its source overlaps one of

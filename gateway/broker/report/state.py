@@ -417,7 +417,7 @@ def stored_state(rows: Mapping[str, bytes]) -> State | None:
     try:
         interruptions = _known(State, zlib.decompress(rows[INTERRUPTIONS_KEY])) if INTERRUPTIONS_KEY in rows else {}
         state = State(**_known(State, zlib.decompress(rows[STATE_KEY])) | interruptions)
-    except (KeyError, ValueError, zlib.error):
+    except KeyError, ValueError, zlib.error:
         return None
     state.queues = [QueuedRanges(*queue) for queue in state.queues]
     state.clock_errors = [ClockError(*error) for error in state.clock_errors]
@@ -439,7 +439,7 @@ def is_readable(key: str, data: bytes) -> bool:
         stored_destinations({key: data})
         for row in stored_rows({key: data}):
             zlib.decompress(row.data)
-    except (ValueError, TypeError, AttributeError, zlib.error):
+    except ValueError, TypeError, AttributeError, zlib.error:
         return False
     return True
 

@@ -67,14 +67,14 @@ class TrafficRow(NamedTuple):
         """Return the names, and the five columns of numbers. A damaged row is empty."""
         try:
             names, *numbers = json.loads(zlib.decompress(self.data))
-        except (zlib.error, ValueError):
+        except zlib.error, ValueError:
             return [], [[]] * 5
         return names, numbers
 
     def runs(self) -> Runs:
         names, (sizes, starts, lengths, counts, pauses) = self._columns()
         firsts = [self.first + start for start in starts]
-        lasts = map(add, firsts, lengths)
+        lasts = map(add, firsts, lengths, strict=False)
         flat = map(Run._make, zip(firsts, lasts, counts, pauses, strict=True))
         return {name: list(islice(flat, size)) for name, size in zip(names, sizes, strict=True)}
 
@@ -84,7 +84,7 @@ class TrafficRow(NamedTuple):
         sums, ends = [0, *accumulate(counts)], list(accumulate(sizes))
         totals = [sums[end] for end in ends]
         lasts = [self.first + starts[end - 1] + lengths[end - 1] for end in ends]
-        return names, list(map(sub, totals, [0, *totals])), lasts
+        return names, list(map(sub, totals, [0, *totals], strict=False)), lasts
 
 
 def row_of(number: int, runs: Runs) -> TrafficRow:
@@ -105,7 +105,7 @@ def _encode(number: int, runs: Runs) -> Generator[None, None, TrafficRow]:
         names,
         (len(runs[name]) for name in names),
         (start - first for start in firsts),
-        map(sub, lasts, firsts),
+        map(sub, lasts, firsts, strict=False),
         counts,
         (-(-pause // _PAUSE_UNIT_MS) * _PAUSE_UNIT_MS for pause in pauses),
     )

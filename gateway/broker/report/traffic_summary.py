@@ -59,7 +59,9 @@ def seen_in(rows: Iterable[TrafficRow], first: int, last: int, with_pauses: bool
             names, counts, lasts = row.totals()
             latest.update(zip(names, lasts, strict=True))
             if inside:
-                messages.update(zip(names, map(add, counts, map(messages.get, names, repeat(0))), strict=True))
+                messages.update(
+                    zip(names, map(add, counts, map(messages.get, names, repeat(0)), strict=False), strict=True)
+                )
             continue
         for name, runs in row.runs().items():
             for run in runs:

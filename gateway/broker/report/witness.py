@@ -13,7 +13,7 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 from zlib import crc32
 
 from gateway.broker.report.archive import PREFIX
@@ -21,9 +21,7 @@ from gateway.broker.report.records import DETAILS, RecordedStep, Records
 from gateway.broker.store.admin import stale
 from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside
 from gateway.common.util.files import copy_owner, sync_folder
-
-if TYPE_CHECKING:  # commands read the witness too, and need nothing of the broker's core
-    from gateway.broker.features.outcome_port import OutcomePort
+lazy from gateway.broker.features.outcome_port import OutcomePort
 
 FILE: Final = "forebay.witness"
 MARK_KEY: Final = PREFIX + "mark"
@@ -64,7 +62,7 @@ class Witness(NamedTuple):
 def stored_mark(rows: Mapping[str, bytes]) -> Mark:
     try:
         return Mark(*json.loads(rows[MARK_KEY])[: len(Mark._fields)])
-    except (KeyError, ValueError, TypeError):
+    except KeyError, ValueError, TypeError:
         return Mark()
 
 
@@ -80,7 +78,7 @@ def _read_file(data_dir: Path) -> Witness | None:
         return Witness(*json.loads(text)[: len(Witness._fields)]) if int(crc) == crc32(text) else Witness()
     except FileNotFoundError:
         return None
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return Witness()
 
 
@@ -114,7 +112,7 @@ class Marks:
     ``now`` is in monotonic ms, and ``utc`` in UTC ms.
     """
 
-    def __init__(self, port: "OutcomePort", mark: Mark, write: Callable[[Witness], None]) -> None:
+    def __init__(self, port: OutcomePort, mark: Mark, write: Callable[[Witness], None]) -> None:
         self.mark = mark
         self.write = write
         self._port = port

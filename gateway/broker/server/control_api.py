@@ -32,6 +32,7 @@ from gateway.common.errors import reraised
 from gateway.common.settings.table import Settings, as_toml
 from gateway.common.status.broker import Report
 from gateway.common.status.sparkplug import NodeIdentity, NodeRow
+lazy from gateway.broker.server.diagnostics import collect, unreadable_filters
 
 _NODE_COMMANDS: Final = (
     commands.sparkplug_nodes,
@@ -197,8 +198,6 @@ class Commands:
 
     def _doctor(self, request: Request) -> DoctorFacts:
         """``brief`` leaves out the sessions that only publish, and ``errors_only`` the observations of edge nodes."""
-        from gateway.broker.server.diagnostics import collect, unreadable_filters
-
         now = self._turn.now()
         known: Iterable[NodeRow | NodeIdentity] = ()
         if self.settings.bridge_enabled:

@@ -24,6 +24,7 @@ from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.ports import MANAGEMENT_KEYS, MQTT_KEYS, Port
 from gateway.common.settings.table import TABLE, Settings, SettingsError, SettingsOrigins, load
 from gateway.common.util.files import replace_durably
+lazy from gateway.common.settings.file import planned, stamp, write
 
 ACCESS: Final = frozenset(
     name
@@ -116,8 +117,6 @@ def fall_back(sources: SettingsOrigins, cause: str, own: Collection[Port], root:
     The failed file stays in the history. Nothing is undone while a software update is unconfirmed: the update may be
     the cause, and the version that it rolls back to needs the settings unchanged. Raises SettingsError and OSError.
     """
-    from gateway.common.settings.file import planned, stamp, write  # the broker seldom needs tomlkit
-
     path = sources.config
     if path is None or (root / TRIAL).exists() or "values" not in (record := _record(path)):
         return ""

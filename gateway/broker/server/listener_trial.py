@@ -13,6 +13,7 @@ from typing import Any, Final, TypedDict, cast
 from gateway.common.settings.lock import settings_lock
 from gateway.common.settings.table import TABLE, Settings
 from gateway.common.util.files import remove_durably, replace_durably
+lazy from gateway.common.settings.file import planned, stamp, write
 
 FILE: Final = "pending-listener.json"  # in the data folder
 SETTINGS: Final = ("http.listen", "http.listen_tls", "tls.cert", "tls.key", "tls.min_version", "password_file")
@@ -46,8 +47,6 @@ def end(folder: Path) -> None:
 
 def revert(folder: Path, settings_file: Path, trial: str) -> bool:
     """Write the previous values back, if that change is still unconfirmed. Raises SettingsError and OSError."""
-    from gateway.common.settings.file import planned, stamp, write  # the broker seldom needs tomlkit
-
     with settings_lock(settings_file):
         if pending(folder) != trial:
             return False
@@ -59,7 +58,7 @@ def revert(folder: Path, settings_file: Path, trial: str) -> bool:
 def _read(folder: Path) -> _Trial:
     try:
         return cast(_Trial, dict(json.loads((folder / FILE).read_bytes())))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}
 
 

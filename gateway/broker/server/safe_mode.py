@@ -61,7 +61,7 @@ class CrashHistory:
             if not self._boot_id or found["boot_id"] != self._boot_id:
                 return []
             return [at for at in found["starts"] if type(at) is int]
-        except (OSError, ValueError, KeyError, TypeError, RecursionError):
+        except OSError, ValueError, KeyError, TypeError, RecursionError:
             return []
 
     def _write(self, starts: list[int]) -> None:

@@ -17,6 +17,7 @@ from gateway.common.status.process import SettingsFault, SettingsStatus
 from gateway.common.system import container
 from gateway.common.util.files import replace
 from gateway.common.util.log import Log
+lazy from gateway.common.installation import privileged
 
 # in the service's runtime folder
 _FAILURES: Final = "failed-starts"
@@ -143,7 +144,5 @@ def _runtime_file(name: str) -> Path | None:
 
 def note_on_card(cause: str) -> None:
     """On a flashed gateway, write why the broker cannot start to the card; "" removes the note."""
-    from gateway.common.installation import privileged
-
     with contextlib.suppress(privileged.PrivilegedError):
         privileged.note_start_error(cause)

@@ -17,6 +17,7 @@ from gateway.common.auth.policy import Access, AccessError
 from gateway.common.settings.kinds import KEYS
 from gateway.common.settings.ports import Port, ports_of
 from gateway.common.settings.table import TABLE, Settings, SettingsError, SettingsOrigins, load
+lazy from gateway.broker.imports.mosquitto_db import MAGIC
 
 IMPORT: Final = "import.mosquitto_db"
 _NOT_FILES: Final = ("data_dir", "listeners.unix")
@@ -84,7 +85,7 @@ def admins(settings: Settings) -> set[str]:
     """Return the admins who have a password; none if the files cannot be read."""
     try:
         return Access(settings.access_file).admins & set(Passwords(settings.passwords).names())
-    except (AuthError, AccessError):
+    except AuthError, AccessError:
         return set()
 
 
@@ -153,8 +154,6 @@ def _files(settings: Settings) -> Iterator[Problem]:
             yield Problem(key, f"{path}: not a regular file")
     database = settings.import_mosquitto_db
     if database is not None and not _exists_but_is_no_file(database):
-        from gateway.broker.imports.mosquitto_db import MAGIC  # few gateways need it
-
         try:
             with database.open("rb") as file:
                 if file.read(len(MAGIC)) not in (MAGIC, b""):

@@ -1,14 +1,12 @@
 """Give the core the Sparkplug interpreter. It is imported at its first use, because protobuf takes much RAM."""
 
 from functools import cached_property
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from gateway.broker.core.model.unnamed import Named, Unnamed
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.base import Context
-
-if TYPE_CHECKING:
-    from gateway.broker.services.nodes.interpreter import Interpreter
+lazy from gateway.broker.services.nodes.interpreter import Interpreter, awaits_birth
 
 
 def install_decoder(context: Context) -> None:
@@ -24,9 +22,7 @@ class _Guard:
         self._context = context
 
     @cached_property
-    def _interpreter(self) -> "Interpreter":
-        from gateway.broker.services.nodes.interpreter import Interpreter
-
+    def _interpreter(self) -> Interpreter:
         return Interpreter()
 
     def decode(self, message: Unnamed) -> Named:
@@ -49,8 +45,6 @@ class _Guard:
             return b""
 
     def awaits_birth(self, message: Unnamed, now: int) -> bool:
-        from gateway.broker.services.nodes.interpreter import awaits_birth
-
         try:
             return awaits_birth(message, now)
         except Exception as error:

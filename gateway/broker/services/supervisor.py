@@ -6,7 +6,7 @@ A process reports over the control socket every second. One that stays silent co
 import asyncio
 import signal
 from collections.abc import Sequence
-from typing import Any, ClassVar, Final, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Final, Protocol, TypeVar
 
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
@@ -44,7 +44,7 @@ class Process(Protocol):
     async def stop(self, number: int) -> None: ...
 
 
-class Child(Generic[R]):
+class Child[R: Named]:
     """The process of one row. Times are monotonic ms."""
 
     def __init__(self, row: R, process: Process, now: int) -> None:
@@ -62,7 +62,7 @@ class Child(Generic[R]):
 C = TypeVar("C", bound=Child[Any])
 
 
-class Supervisor(Service, Generic[R, C]):
+class Supervisor[R: Named, C: Child[Any]](Service):
     """A subclass supplies ``rows``, ``start`` and ``mark_down``. The process of a removed row gets SIGUSR1."""
 
     noun: ClassVar[str]  # what a row is called

@@ -157,6 +157,6 @@ class Commits:
                 return Failure("disk read error in a page that commits need; there is no room for a salvage")
             self._db.connect().close()
             self._db.suspect.touch()
-        except (sqlite3.Error, OSError):
+        except sqlite3.Error, OSError:
             return None
         return Fatal(f"{DAMAGED}: a page that commits need has been unreadable for {_BLOCKED_S:.0f} s")

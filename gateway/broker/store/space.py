@@ -12,6 +12,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
+lazy import shutil  # 0.4 MB, which few starts need
 
 from gateway.broker.store.db.connection import DATABASE, beside, file_bytes
 from gateway.common.util.files import lock_now
@@ -150,8 +151,6 @@ def _is_abandoned(part: Path) -> bool:
 def _delete(path: Path, why: str) -> bool:
     try:
         if path.is_dir() and not path.is_symlink():
-            import shutil  # 0.4 MB, which few starts need
-
             total = sum(map(file_bytes, path.iterdir()))
             shutil.rmtree(path)
         else:

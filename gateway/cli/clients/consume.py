@@ -7,16 +7,16 @@ import logging
 import os
 import sys
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import say
 from gateway.common.errors import reraised
-
-if TYPE_CHECKING:
-    from gateway.consumer.app import Consumer
+lazy from gateway.consumer.app import Consumer, DeclarationError, HandlerError, JournalError, RefusedError
+lazy from gateway.consumer.declaration import subscriptions
+lazy from gateway.consumer.logs import JsonLines, TextLines
 
 _FORMS = ("text", "json")
 
@@ -39,14 +39,6 @@ def consume(
 
     MODULE is looked up in the working directory first. On SIGINT or SIGTERM, running handlers finish before exit.
     """
-    from gateway.consumer.app import (  # what the other commands do not need
-        DeclarationError,
-        HandlerError,
-        JournalError,
-        RefusedError,
-    )
-    from gateway.consumer.declaration import subscriptions
-
     if log not in _FORMS:
         raise UsageError(f'--log "{log}": expected text or json')
     with reraised(DeclarationError, as_=UsageError, about=program):
@@ -73,10 +65,8 @@ def consume(
             typer.echo(json.dumps(asdict(app.stats)))
 
 
-def _load(program: str) -> "Consumer":
+def _load(program: str) -> Consumer:
     """Import MODULE:APP. Raises UsageError, DeclarationError."""
-    from gateway.consumer.app import Consumer, DeclarationError
-
     module, colon, name = program.partition(":")
     if not module or not colon or not name:
         raise UsageError(f'"{program}": expected MODULE:APP, such as presses:app')
@@ -99,8 +89,6 @@ def _load(program: str) -> "Consumer":
 
 
 def _log_to_stderr(form: str) -> None:
-    from gateway.consumer.logs import JsonLines, TextLines
-
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonLines() if form == "json" else TextLines())
     logger = logging.getLogger("forebay")
@@ -108,7 +96,7 @@ def _log_to_stderr(form: str) -> None:
     logger.setLevel(logging.INFO)
 
 
-def _serve(app: "Consumer", port: int, program: str) -> None:
+def _serve(app: Consumer, port: int, program: str) -> None:
     try:
         from prometheus_client import start_http_server
     except ImportError:

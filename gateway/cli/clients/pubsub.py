@@ -64,7 +64,7 @@ async def _publish_all(link: Client, topic: str, message: str | None, qos: int, 
         _is_acknowledged(link, topic, future)
 
 
-def _is_acknowledged(link: Client, topic: str, future: "asyncio.Future[int]") -> bool:
+def _is_acknowledged(link: Client, topic: str, future: asyncio.Future[int]) -> bool:
     if not future.done():
         return False
     if future.result() >= 0x80:

@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
+lazy import pwd  # not on Windows
 
 from gateway.appliance.service_install import USER
 from gateway.common.settings.kinds import KEY_PREFIX, KEYS
@@ -74,8 +75,6 @@ def _account(sources: SettingsOrigins) -> _Account | None:
 
 
 def _service_account() -> _Account | None:
-    import pwd  # not on Windows
-
     try:
         entry = pwd.getpwnam(USER)
     except KeyError:

@@ -45,7 +45,7 @@ class Invocation:
         return self.as_json
 
 
-def with_options(group: Callable[..., R]) -> Callable[[Callable[Concatenate[R, P], None]], Command]:
+def with_options[R](group: Callable[..., R]) -> Callable[[Callable[Concatenate[R, P], None]], Command]:
     """Give a command the parameters of ``group`` as options; its first parameter gets the result of ``group``.
 
     The help lists them after the function's own, but before its keyword-only ones.

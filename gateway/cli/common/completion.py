@@ -10,6 +10,7 @@ from gateway.broker_access.control_client import ask
 from gateway.common.auth.policy import Access
 from gateway.common.control import commands
 from gateway.common.settings.table import TABLE, Settings, SettingsOrigins, load
+lazy from gateway.common.auth.passwords import Passwords
 
 _TIMEOUT_S: Final = 1.0
 
@@ -33,8 +34,6 @@ def _names(find: Callable[[Settings], Iterable[str]]) -> Callable[[typer.Context
 
 
 def _users(settings: Settings) -> set[str]:
-    from gateway.common.auth.passwords import Passwords  # every command loads this module, and few need argon2
-
     return {*Passwords(settings.passwords).names(), *Access(settings.access_file).roles}
 
 

@@ -159,7 +159,7 @@ def _ask(socket: Path, timeout_s: float) -> SettingsOrigins | None:
         sources = control.ask(socket, commands.sources.call(), timeout_s)
     except NoAnswerError:
         raise
-    except (NoBrokerError, RefusedError):  # it is not running, or only its management is
+    except NoBrokerError, RefusedError:  # it is not running, or only its management is
         return None
     config = Path(sources["config"]) if sources["config"] and os.access(sources["config"], os.R_OK) else None
     options = tuple((name, value) for name, value in sources["options"])

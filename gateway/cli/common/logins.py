@@ -40,7 +40,7 @@ def load(name: str) -> Remote:
     except FileNotFoundError:
         saved = ", ".join(names()) or "none"
         raise UsageError(f"--gateway {name}: no such login (saved: {saved}); run forebay login HOST") from None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise UsageError(f"{path}: is damaged; run forebay login again") from None
     return Remote(**{field: values[field] for field in _FIELDS}, ca=path.with_suffix(".crt"), name=name)
 

@@ -2,14 +2,12 @@
 
 import sys
 import types
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gateway.cli.common.terminal import print_error
 from gateway.common.errors import NoBrokerError
 from gateway.manage.errors import INVALID, Failure
-
-if TYPE_CHECKING:
-    from gateway.manage.gateway import Gateway
+lazy from gateway.manage.gateway import Gateway
 
 _ADVICE: Final = "use --gateway NAME after forebay login"
 _WITHOUT_GATEWAY: Final = ("machine.board", "mappings.try", "profiles.list", "profiles.show")
@@ -27,7 +25,7 @@ def require_linux() -> None:
         raise NoBrokerError(f"no gateway runs on this system: {_ADVICE}")
 
 
-def require_files(gateway: "Gateway", operation: str) -> None:
+def require_files(gateway: Gateway, operation: str) -> None:
     """Raise NoBrokerError if a local operation has no settings file or folder to work on.
 
     The user has then left out --gateway, and would be told that a user was added, although only to a new ./var.

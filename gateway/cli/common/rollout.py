@@ -78,7 +78,7 @@ def require_healthy(gateway: Target, before: Status | None, wait_s: float, at_st
         time.sleep(_POLL_S)
 
 
-def check_all(members: Sequence[Member], check: Callable[[Member], T], as_json: bool) -> dict[str, T]:
+def check_all[T](members: Sequence[Member], check: Callable[[Member], T], as_json: bool) -> dict[str, T]:
     """Return each gateway's result of a check. If any fails, report it and exit, before anything has changed."""
     outcomes = ask_all(members, check)
     if failures := {name: outcome for name, outcome in outcomes.items() if outcome["exit_code"]}:
@@ -97,7 +97,7 @@ def roll_out(members: Sequence[Member], change: Callable[[Member], object], as_j
     _finish(members, outcomes, [member.name for member in members if member.name not in outcomes], as_json)
 
 
-def _finish(
+def _finish[T](
     members: Sequence[Member], outcomes: Mapping[str, Outcome[T]], unchanged: list[str], as_json: bool
 ) -> NoReturn:
     for name, result in outcomes.items():

@@ -1,23 +1,22 @@
 """A table with one row per gateway."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Generic, NotRequired, TypedDict, TypeVar
+from typing import Final, NotRequired, TypedDict, TypeVar
+lazy from concurrent.futures import ThreadPoolExecutor
 
 import typer
+lazy from rich.console import RenderableType
 
 from gateway.cli.common.terminal import table
 from gateway.cli.common.watch import show
 from gateway.cli.fleet import Member
 from gateway.manage.errors import failure_of
 
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
 T = TypeVar("T")
 _AT_ONCE: Final = 16
 
 
-class Outcome(TypedDict, Generic[T]):
+class Outcome[T](TypedDict):
     """The result of one gateway's part of a command."""
 
     exit_code: int
@@ -25,7 +24,7 @@ class Outcome(TypedDict, Generic[T]):
     error: NotRequired[str]
 
 
-def outcome(action: Callable[[], T]) -> Outcome[T]:
+def outcome[T](action: Callable[[], T]) -> Outcome[T]:
     """Run one gateway's part of a command. An expected failure becomes its ``error``."""
     try:
         return {"exit_code": 0, "result": action()}
@@ -35,17 +34,15 @@ def outcome(action: Callable[[], T]) -> Outcome[T]:
         return {"exit_code": failure.exit_code, "result": None, "error": failure.message}
 
 
-def ask_all(members: Sequence[Member], ask: Callable[[Member], T]) -> dict[str, Outcome[T]]:
+def ask_all[T](members: Sequence[Member], ask: Callable[[Member], T]) -> dict[str, Outcome[T]]:
     """Return each gateway's outcome by name. They are asked in parallel, so that timeouts do not add up."""
     if len(members) == 1:
         return {members[0].name: outcome(lambda: ask(members[0]))}
-    from concurrent.futures import ThreadPoolExecutor  # a command for one gateway does not need it
-
     with ThreadPoolExecutor(_AT_ONCE) as pool:
         return dict(pool.map(lambda member: (member.name, outcome(lambda: ask(member))), members))
 
 
-def summarize(
+def summarize[T](
     members: Sequence[Member],
     ask: Callable[[Member], T],
     columns: Mapping[str, Callable[[T], str]],
@@ -65,7 +62,7 @@ def summarize(
                 outcome["exit_code"] = exit_code(outcome["result"])
         return outcomes
 
-    def draw(_: object) -> "RenderableType":
+    def draw(_: object) -> RenderableType:
         rows = []
         for name, outcome in outcomes.items():
             if outcome["result"] is None:

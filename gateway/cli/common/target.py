@@ -38,7 +38,7 @@ class Local:
         self.gateway = gateway
         self._on_change: Callable[[Change], None] = lambda change: None
 
-    def observed(self, warn: Callable[[str], None], on_change: Callable[[Change], None]) -> "Local":
+    def observed(self, warn: Callable[[str], None], on_change: Callable[[Change], None]) -> Local:
         """Make its calls pass on their warnings and what they change in the settings."""
         self.gateway.warn, self._on_change = warn, on_change
         return self
@@ -91,5 +91,5 @@ def gateway_at(
 def _local_user() -> str:
     try:
         return os.environ.get("SUDO_USER") or getpass.getuser()
-    except (KeyError, OSError, ImportError):
+    except KeyError, OSError, ImportError:
         return "unknown"

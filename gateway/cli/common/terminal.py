@@ -7,15 +7,15 @@ import sys
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from rich.console import Console, RenderableType
+lazy from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
+lazy from rich.table import Column, Table
 
 from gateway.common.errors import UsageError
 from gateway.common.util.safe_csv import utc_text
-
-if TYPE_CHECKING:
-    from rich.console import Console, RenderableType
 
 _NOT_ASCII = re.compile(r"[^\x00-\x7e]")
 _PIPE_COLUMNS = 1000
@@ -33,22 +33,18 @@ def use_utf8() -> None:
             stream.reconfigure(encoding="utf-8", errors=stream.errors)
 
 
-def stdout() -> "Console":
+def stdout() -> Console:
     """Return a console for tables. Rows are not wrapped in a pipe or file, so that grep works."""
-    from rich.console import Console  # a command that prints JSON or plain lines does not need it
-
     return Console(highlight=False, markup=False, emoji=False, width=None if sys.stdout.isatty() else _PIPE_COLUMNS)
 
 
 def table(
     headings: Sequence[str] | None, rows: Iterable[Iterable[object]], right: Container[str] = ()
-) -> "RenderableType":
+) -> RenderableType:
     """Lay out rows, with control characters escaped. ``right`` names the columns to align right.
 
     Without headings, each row is a name and its value.
     """
-    from rich.table import Column, Table  # not every command needs it
-
     columns = [
         Column(heading, justify="right" if heading in right else "left", overflow="fold") for heading in headings or ()
     ]
@@ -143,9 +139,6 @@ def confirm(question: str) -> None:
 @contextmanager
 def bar(title: str, wanted: bool = True) -> Iterator[Callable[[float, str], None]]:
     """Show a progress bar if stderr is a terminal. Yields a callback that takes a percentage and a note."""
-    from rich.console import Console
-    from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn  # few commands need it
-
     console = Console(stderr=True)
     hidden = not (wanted and console.is_terminal)
     with Progress(

@@ -2,21 +2,20 @@
 
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+lazy from rich.console import RenderableType
+lazy from rich.live import Live
 
 from gateway.cli.common.terminal import json_text, stdout
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
 
 WatchOption = Annotated[
     float, typer.Option("--watch", "-w", min=0, metavar="SECONDS", help="Refresh interval; 0 = print once.")
 ]
 
 
-def show(ask: Callable[[], Any], draw: Callable[[Any], "RenderableType"], as_json: bool, every_s: float) -> None:
+def show(ask: Callable[[], Any], draw: Callable[[Any], RenderableType], as_json: bool, every_s: float) -> None:
     """Print the result of ``ask``, repeating every ``every_s`` seconds if set. Repeated JSON results take one line
     each.
     """
@@ -27,8 +26,6 @@ def show(ask: Callable[[], Any], draw: Callable[[Any], "RenderableType"], as_jso
         else:
             stdout().print(draw(answer))
         return
-    from rich.live import Live  # only --watch needs it
-
     console = stdout()
     try:
         if as_json:

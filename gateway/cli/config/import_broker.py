@@ -18,6 +18,8 @@ from gateway.common.settings.table import SettingsError, SettingsOrigins, load
 from gateway.common.util.text import TextError, decode
 from gateway.manage.imports import emqx, environment, hocon, mosquitto, tbmq
 from gateway.manage.imports.convert import Imported, convert
+lazy from gateway.broker.server import start_check
+lazy from gateway.cli.config.import_remote import upload
 
 
 class Broker(enum.StrEnum):
@@ -61,8 +63,6 @@ def import_settings(
         if remote is None or not any(text in remark for text in mosquitto.LOCAL_REMARKS):
             typer.echo(f"forebay: {file}: {remark}", err=True)
     if remote is not None:
-        from gateway.cli.config.import_remote import upload
-
         upload(remote, imported, force, keep_users, dry_run)
         return
     lines = [
@@ -95,8 +95,6 @@ def _validate(text: str, out: Path) -> None:
     A new file may be meant for another machine, so its problems are only warnings. The broker being imported from still
     occupies the ports.
     """
-    from gateway.broker.server import start_check
-
     with tempfile.TemporaryDirectory() as folder:
         copy = Path(folder) / "forebay.toml"
         copy.write_text(text, encoding="utf-8")

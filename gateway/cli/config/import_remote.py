@@ -120,7 +120,7 @@ def _follow(remote: Remote) -> None:
     assert remote.ca is not None
     try:
         remote.call(login.whoami)
-    except (NoBrokerError, RefusedError):
+    except NoBrokerError, RefusedError:
         return
     if remote.name:
         logins.save(remote)

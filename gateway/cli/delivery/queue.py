@@ -300,7 +300,7 @@ def _messages(file: Path, prefix: str) -> Iterator[Exported]:
         raise QueueError(f"{file}: {error}") from None
     except OSError as error:
         raise QueueError(f"{file}: cannot be read: {error.strerror}") from None
-    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError:
         raise QueueError(f"{file}: line {number}: expected a message as forebay queue export writes it") from None
 
 

@@ -121,7 +121,7 @@ def _risks(cli: Invocation, destination: str, since: str, folder: str) -> list[s
         risks = cli.call(operations.risks, destination, since)
         if folder:
             risks += [shown(risk) for risk in cli.call(operations.folder_risks, folder, destination)]
-    except (RefusedError, UsageError):  # the resend reports the same
+    except RefusedError, UsageError:  # the resend reports the same
         return []
     return risks
 
@@ -130,7 +130,7 @@ def _differences(cli: Invocation, destination: str, times: Sequence[str], reread
     """Say what today's rules do to the rows that were written by others."""
     try:
         found = cli.call(operations.preview, destination, times[0], times[1], reread)
-    except (RefusedError, UsageError):  # as for the risks
+    except RefusedError, UsageError:  # as for the risks
         return []
     return _difference_lines(found)
 
@@ -171,7 +171,7 @@ def _with_progress(cli: Invocation, run: Callable[[], Resend]) -> Resend:
 def _holes(cli: Invocation, found: Resend) -> list[HoleRow]:
     try:
         return cli.call(history.show)["holes"] if found["not_stored"] else []
-    except (RefusedError, UsageError, NoBrokerError):  # the result stands without the causes of its holes
+    except RefusedError, UsageError, NoBrokerError:  # the result stands without the causes of its holes
         return []
 
 

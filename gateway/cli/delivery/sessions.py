@@ -16,6 +16,7 @@ from gateway.common.status.sessions import SessionRow, subscriptions_of
 from gateway.common.util.units import size, span
 from gateway.manage.delivery import queued
 from gateway.manage.operations import sessions
+lazy from gateway.cli.monitor.doctor import seconds_of
 
 app = typer.Typer(help="Inspect and manage sessions and shared subscription groups.")
 
@@ -108,8 +109,6 @@ def prune(
     yes: YesOption = False,
 ) -> None:
     """Delete abandoned sessions together. Those of declared destinations stay."""
-    from gateway.cli.monitor.doctor import seconds_of  # the other commands do not need the doctor
-
     selection = (seconds_of("--offline-for", offline_for), pattern, discard)
     if not yes and (rows := cli.call(sessions.prune, *selection, dry_run=True)["removed"]):
         messages = sum(row["queued"] for row in rows)

@@ -365,7 +365,7 @@ def _status(gateway: Target) -> Status | None:
     """Return the status of the running gateway. Without one, the estimate is for a new gateway."""
     try:
         return gateway.call(broker.status)
-    except (NoBrokerError, RefusedError):
+    except NoBrokerError, RefusedError:
         return None
 
 

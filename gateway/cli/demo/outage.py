@@ -23,7 +23,7 @@ _PLOTTED_TIMES: Final = 5  # as many values in an outage that the web UI is to p
 
 
 @contextlib.asynccontextmanager
-async def temporary_demo(say: Callable[[str], None]) -> AsyncIterator["Demo"]:
+async def temporary_demo(say: Callable[[str], None]) -> AsyncIterator[Demo]:
     """Provide a demo in a temporary folder, and remove its processes and files afterwards. Raises DemoError."""
     with tempfile.TemporaryDirectory(prefix="forebay-demo-") as folder:
         async with contextlib.AsyncExitStack() as stack:

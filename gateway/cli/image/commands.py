@@ -14,6 +14,11 @@ from gateway.cli.common.terminal import JsonOption, print_error, print_note, say
 from gateway.cli.image import keys
 from gateway.cli.image.flash import flash_command
 from gateway.cli.image.keys import OUT, SigningOption
+lazy from gateway.appliance.image.build import build as build_image
+lazy from gateway.appliance.image.bundling import make_bundle
+lazy from gateway.appliance.image.keys import find_signing
+lazy from gateway.appliance.image.manifest import verify as verify_image
+lazy from gateway.appliance.image.plan import boards, read_plan
 
 app = typer.Typer(help="Build, verify and flash appliance images.")
 
@@ -35,10 +40,6 @@ def build(
         from gateway.appliance.image.build import BuildRequest, source_epoch
     except ModuleNotFoundError as error:
         raise UsageError(f'{error.name} is not installed: pip install "forebay[image]", or run make image') from None
-    from gateway.appliance.image.build import build as build_image
-    from gateway.appliance.image.keys import find_signing
-    from gateway.appliance.image.plan import read_plan
-
     _require_board(board, tree)
     for package in packages:
         if not package.is_file():
@@ -63,8 +64,6 @@ def verify(
     as_json: JsonOption = False,
 ) -> None:
     """Verify an image's signature and contents."""
-    from gateway.appliance.image.manifest import verify as verify_image
-
     found = verify_image(image, authority)
     if as_json:
         typer.echo(json.dumps(found, indent=2))
@@ -81,10 +80,6 @@ def bundle_command(
     as_json: JsonOption = False,
 ) -> None:
     """Create a signed update bundle from an image build, with an index for a web server."""
-    from gateway.appliance.image.bundling import make_bundle
-    from gateway.appliance.image.keys import find_signing
-    from gateway.appliance.image.plan import read_plan
-
     _require_board(board, tree)
     plan, signer = read_plan(tree / "images", board), find_signing(signing, out, print_error)
     version = Version(__version__, SCHEMA, MIGRATIONS[-1][1])
@@ -93,8 +88,6 @@ def bundle_command(
 
 
 def _require_board(board: str, tree: Path) -> None:
-    from gateway.appliance.image.plan import boards
-
     known = boards(tree / "images")
     if board not in known:
         raise UsageError(

@@ -1,15 +1,15 @@
 """``forebay image keys``: the keys that sign images, updates and releases."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from gateway.cli.common.terminal import JsonOption, print_error, say
 from gateway.common.errors import RefusedError
-
-if TYPE_CHECKING:
-    from gateway.appliance.image.signing import Signing
+lazy from gateway.appliance.image import keys
+lazy from gateway.appliance.image.keys import fingerprint
+lazy from gateway.appliance.image.signing import Signing
 
 OUT = Path("/var/tmp/forebay-image")
 
@@ -34,8 +34,6 @@ def create(
     as_json: JsonOption = False,
 ) -> None:
     """Create a CA and a signer. Existing keys are never replaced."""
-    from gateway.appliance.image import keys
-
     folder = keys.chosen_folder(signing)
     if folder is None and keys.old_signing(out):
         found = keys.find_signing(None, out, print_error)
@@ -52,8 +50,6 @@ def show(
     as_json: JsonOption = False,
 ) -> None:
     """Show the keys that a build uses, with the CA's fingerprint."""
-    from gateway.appliance.image import keys
-
     found = keys.find_signing(signing, out, print_error)
     if only_folder:
         say(as_json, str(found.folder.absolute()), folder=found.folder.absolute())
@@ -70,15 +66,11 @@ def signer(
     as_json: JsonOption = False,
 ) -> None:
     """Create another signer of your CA, for a build machine that must not have the CA's key."""
-    from gateway.appliance.image import keys
-
     own = keys.find_signing(signing, out, print_error)
     _show(keys.create_signer(folder, own.authority, ca_key or own.authority_key), as_json)
 
 
-def _show(signing: "Signing", as_json: bool) -> None:
-    from gateway.appliance.image.keys import fingerprint
-
+def _show(signing: Signing, as_json: bool) -> None:
     found, has_ca_key = fingerprint(signing.authority), signing.authority_key.exists()
     lines = [
         f"folder          {signing.folder}",

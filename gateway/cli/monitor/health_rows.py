@@ -8,12 +8,11 @@ from gateway.common.problems.lines import Line
 from gateway.common.status.health import VERDICTS, Reason
 from gateway.common.status.sources import SourceSummary
 from gateway.manage.errors import failure_of
+lazy from gateway.manage.machines import sources
 
 
 def listed_sources(cli: Invocation) -> list[SourceSummary] | None:
     """Return None if a damaged file hides them. The health must still show."""
-    from gateway.manage.machines import sources  # a healthy status needs none of its imports
-
     try:
         return cli.call(sources.overview)["sources"]
     except Exception as error:

@@ -136,7 +136,7 @@ def _is_unedited(path: Path) -> bool:
     """Tell whether a file is unchanged since an earlier probe wrote it, so that replacing it loses no manual edits."""
     try:
         heading, _, text = path.read_text(encoding="utf-8").partition("\n")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return heading + "\n" == _heading(text)
 

@@ -24,6 +24,8 @@ from sparkplug.actions import Refused
 from sparkplug.model import PayloadError
 from sparkplug.republish import Republisher
 from sparkplug.topic import NAMESPACE, NodeId, TopicError, check_id
+lazy from gateway.broker.services.uplink.connect import DialError, tls_context
+lazy from gateway.broker.services.uplink.core_config import password_of as uplink_password
 
 FIRST_RETRY_S: Final = 60.0  # for the gateway at the start, so that a wrong address ends in an error
 PAUSE_MS: Final = 2000  # a busy host takes up to a second from the first births to its rebirth request
@@ -148,9 +150,6 @@ def republish(
 
 def _of_uplink(name: str, config: Path | None, client_id: str) -> list[BrokerEndpoint]:
     """Build destinations from an uplink's addresses and credentials. Raises UsageError and SettingsError."""
-    from gateway.broker.services.uplink.connect import DialError, tls_context
-    from gateway.broker.services.uplink.core_config import password_of as uplink_password
-
     row = UPLINKS.named(settings_from(config, None), name)
     for remote in row.addresses:
         if remote.websocket:

@@ -89,6 +89,6 @@ def set_(
     """Set the clock of a flashed gateway that has no time server. A time without an offset is local to this machine."""
     try:
         time_ms = round(datetime.fromisoformat(when).timestamp() * 1000) if when else time.time_ns() // 1_000_000
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise UsageError(f"{when}: expected a time such as 2027-01-31T14:30:00Z") from None
     cli.say(f"set to {time_of(time_ms)}", **cli.call(machine.set_time, time_ms))

@@ -25,6 +25,7 @@ from gateway.appliance.service_install import (
 from gateway.broker.net.control_path import NOT_STARTED
 from gateway.cli.common.terminal import JsonOption, print_error, say
 from gateway.common.settings.table import SettingsOrigins, load
+lazy from gateway.appliance.service_install import listening
 
 app = typer.Typer(help="Install and manage the systemd service, using the current Python environment.")
 
@@ -137,8 +138,6 @@ def _listeners(machine: Machine, config: Path) -> list[Listener]:
     rows: list[Listener] = [{"address": address, "held": True} for address in held_ports]
     if config.exists():
         settings = load(SettingsOrigins(config), {})
-        from gateway.appliance.service_install import listening
-
         wanted = [line.partition("=")[2] for line in listening(settings).splitlines() if line[-1] != "="]
         rows += [{"address": address, "held": False} for address in wanted[1:] if address not in held_ports]
     return rows

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, NoReturn, TypeVar
+from typing import Annotated, NoReturn, TypeVar
 
 import typer
 
@@ -24,9 +24,10 @@ from gateway.cli.common.transfer import open_upload
 from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
 from gateway.manage.operation import Operation
 from gateway.manage.operations import broker, machine, updates
-
-if TYPE_CHECKING:
-    from gateway.appliance.updates.updater import Updater
+lazy from gateway.appliance.updates import authorities
+lazy from gateway.appliance.updates.choice import updater_for
+lazy from gateway.appliance.updates.update_steps import LEAVE, UNHEALTHY
+lazy from gateway.appliance.updates.updater import UpdateError, Updater
 
 R = TypeVar("R")
 ROOT = Path("/")
@@ -154,8 +155,6 @@ def trust(
     root: RootOption = ROOT,
 ) -> None:
     """Also install the updates of another CA, such as published releases on a gateway that you built yourself."""
-    from gateway.appliance.updates import authorities
-
     with open_upload(file) as opened:
         content = opened.read(updates.CERTIFICATE_BYTES_MAX)
     with reraised(authorities.AuthorityError, as_=UsageError, about=file):
@@ -224,8 +223,6 @@ def confirm(
 
     Otherwise reboot into the previous version (exit code 1). forebay update status shows the reason.
     """
-    from gateway.appliance.updates.update_steps import LEAVE, UNHEALTHY
-
     with _local(root, config, data_dir) as updater:
         verdict = updater.confirm(wait, failed)
         typer.echo(f"{verdict.result}{': ' if verdict.reason else ''}{verdict.reason}", err=True)
@@ -249,18 +246,15 @@ def backend(
 
 
 @contextmanager
-def _local(root: Path, config: Path | None = None, data_dir: str | None = None) -> Iterator["Updater"]:
+def _local(root: Path, config: Path | None = None, data_dir: str | None = None) -> Iterator[Updater]:
     """Yield this machine's updater. The root service uses the same updater for remote commands."""
     if not is_linux():
         raise UsageError("this machine is no gateway: use --gateway NAME after forebay login")
-    from gateway.appliance.updates.choice import updater_for
-    from gateway.appliance.updates.updater import UpdateError
-
     with reraised(UpdateError, as_=RefusedError):
         yield updater_for(root, config, data_dir)
 
 
-def _send(
+def _send[R](
     remote: Remote, source: str, fetching: Operation[..., R], uploading: Operation[..., R], **options: object
 ) -> R:
     """Upload a local bundle file. For a URL or a USB stick, the gateway fetches the bundle itself."""

@@ -10,13 +10,21 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, final
+from typing import Any, Final, Literal, NamedTuple, final
+
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes
+lazy from cryptography.hazmat.primitives.asymmetric import ec, rsa
+lazy from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+lazy from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from gateway.common.errors import os_errors_as, reraised
 from gateway.common.util.files import PRIVATE, locked, make_folder, replace
-
-if TYPE_CHECKING:
-    from cryptography import x509
 
 KeyType = Literal["ec", "rsa"]
 RSA_BITS: Final = 2048  # the size that every embedded TLS stack supports
@@ -112,7 +120,7 @@ class Authority:
         x509 = _x509()
         try:
             old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         return _type_of(old.public_key())
 
@@ -155,12 +163,10 @@ class Authority:
         days: int,
         public_key: Any = None,
         key_type: KeyType | None = None,
-        covering: "x509.Certificate | None" = None,
+        covering: x509.Certificate | None = None,
     ) -> tuple[Path, Path]:
         check_name(name)
         x509 = _x509()
-        from cryptography.x509.oid import ExtendedKeyUsageOID
-
         own, certificate = self._load(x509)
         lifetime = datetime.timedelta(days=days)
         start, end = self._now - _SKEW, min(self._now + lifetime, certificate.not_valid_after_utc)
@@ -193,9 +199,7 @@ class Authority:
         replace(files[0], _public(signed) + (_public(certificate) if server else b""), PUBLIC)
         return files
 
-    def _load(self, x509: Any) -> "tuple[Any, x509.Certificate]":
-        from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
+    def _load(self, x509: Any) -> tuple[Any, x509.Certificate]:
         try:
             key: Any = load_pem_private_key(self._key.read_bytes(), None)
             return key, x509.load_pem_x509_certificate(self.certificate.read_bytes())
@@ -270,14 +274,10 @@ def _x509() -> Any:
 
 
 def _generate(key_type: KeyType) -> Any:
-    from cryptography.hazmat.primitives.asymmetric import ec, rsa
-
     return rsa.generate_private_key(65537, RSA_BITS) if key_type == "rsa" else ec.generate_private_key(ec.SECP256R1())
 
 
 def _type_of(public_key: Any) -> KeyType:
-    from cryptography.hazmat.primitives.asymmetric import rsa
-
     return "rsa" if isinstance(public_key, rsa.RSAPublicKey) else "ec"
 
 
@@ -307,20 +307,14 @@ def _alternative(x509: Any, host: str) -> Any:
 
 
 def _sign(made: Any, key: Any) -> Any:
-    from cryptography.hazmat.primitives import hashes
-
     return made.sign(key, hashes.SHA256())
 
 
 def _public(certificate: Any) -> bytes:
-    from cryptography.hazmat.primitives.serialization import Encoding
-
     data: bytes = certificate.public_bytes(Encoding.PEM)
     return data
 
 
 def _private(key: Any) -> bytes:
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
     data: bytes = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return data

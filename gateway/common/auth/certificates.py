@@ -14,7 +14,7 @@ def read_chain(path: Path) -> list[Certificate]:
     """Return the certificates of a file, leaf first; none if it is missing or damaged."""
     try:
         return certificate_files.read(path).certificates if path.is_file() else []
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

@@ -16,6 +16,9 @@ import threading
 import time
 from typing import BinaryIO, Final, final
 
+lazy from argon2 import PasswordHasher
+lazy from argon2.exceptions import InvalidHashError, VerificationError
+
 from gateway.common.util.python_command import python_command
 
 NICENESS: Final = 10
@@ -58,7 +61,7 @@ class HashWorkers:
         for process in free:
             _kill(process)
 
-    def _acquire(self) -> "subprocess.Popen[bytes]":
+    def _acquire(self) -> subprocess.Popen[bytes]:
         with self._lock:
             while self._free:
                 process = self._free.pop()
@@ -73,7 +76,7 @@ class HashWorkers:
             os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
         return process
 
-    def _release(self, process: "subprocess.Popen[bytes]") -> None:
+    def _release(self, process: subprocess.Popen[bytes]) -> None:
         with self._lock:
             if not self._is_closed:
                 self._free.append(process)
@@ -81,7 +84,7 @@ class HashWorkers:
         _kill(process)
 
 
-def _request(process: "subprocess.Popen[bytes]", line: bytes) -> bytes:
+def _request(process: subprocess.Popen[bytes], line: bytes) -> bytes:
     """Return the worker's response, or b"" if it has exited or does not answer in time."""
     assert process.stdin is not None and process.stdout is not None
     deadline = time.monotonic() + TIMEOUT_S
@@ -92,7 +95,7 @@ def _request(process: "subprocess.Popen[bytes]", line: bytes) -> bytes:
             line = line[process.stdin.write(line) or 0 :]
         _wait_for(process.stdout.fileno(), select.POLLIN, deadline)
         return process.stdout.readline()  # the worker writes it in one piece
-    except (BrokenPipeError, TimeoutError):
+    except BrokenPipeError, TimeoutError:
         return b""
 
 
@@ -104,7 +107,7 @@ def _wait_for(descriptor: int, event: int, deadline: float) -> None:
         raise TimeoutError
 
 
-def _kill(process: "subprocess.Popen[bytes]") -> None:
+def _kill(process: subprocess.Popen[bytes]) -> None:
     assert process.stdin is not None and process.stdout is not None
     with contextlib.suppress(OSError):
         process.stdin.close()
@@ -119,12 +122,9 @@ def matches(hashed: str, password: bytes) -> bool:
         if found["rounds"]:
             return hmac.compare_digest(hashlib.pbkdf2_hmac("sha512", password, salt, int(found["rounds"])), expected)
         return hmac.compare_digest(hashlib.sha512(password + salt).digest(), expected)
-    from argon2 import PasswordHasher
-    from argon2.exceptions import InvalidHashError, VerificationError
-
     try:
         return PasswordHasher().verify(hashed, password)
-    except (VerificationError, InvalidHashError):
+    except VerificationError, InvalidHashError:
         return False
 
 

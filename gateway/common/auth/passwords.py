@@ -182,7 +182,7 @@ def is_hash(hashed: str) -> bool:
         return True
     try:
         return extract_parameters(hashed).type is Type.ID
-    except (InvalidHashError, ValueError):
+    except InvalidHashError, ValueError:
         return False
 
 

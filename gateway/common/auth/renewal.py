@@ -111,7 +111,7 @@ def automatic_hosts(folder: Path, hosts: tuple[str, ...] = ()) -> tuple[str, ...
     """Return the hosts that were added to the certificate automatically. ``hosts`` are all that it covers."""
     try:
         return tuple(map(str, json.loads((folder / AUTOMATIC).read_bytes())))
-    except (OSError, ValueError, TypeError):  # the first release issued NAME and NAME.local, and kept no record
+    except OSError, ValueError, TypeError:  # the first release issued NAME and NAME.local, and kept no record
         return hosts if len(hosts) == 2 and hosts[1] == f"{hosts[0]}.local" else ()
 
 

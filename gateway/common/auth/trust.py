@@ -6,6 +6,9 @@ OpenSSL loads these files without error even if they would reject every client.
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
+lazy import tempfile  # 0.5 MB with shutil, and the broker does not call this
+
+lazy from cryptography.x509 import load_der_x509_certificate as load
 
 from gateway.common.auth.certificates import WARN_S, day, read_chain
 from gateway.common.settings.table import Settings
@@ -72,8 +75,6 @@ def lockout(key: str, path: Path, now_s: int, *, trusts_clock: bool) -> str:
 
 def lockout_by(key: str, content: bytes, now_s: int, *, trusts_clock: bool) -> str:
     """Like ``lockout``, but check new content before it replaces the file."""
-    import tempfile  # 0.5 MB with shutil, and the broker does not call this
-
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "file"
         path.write_bytes(content)
@@ -95,8 +96,6 @@ def lacks_root(path: Path, now_s: int) -> bool:
 def _is_signed_by(certificate: bytes, issuer: bytes) -> bool:
     """Tell whether the issuer signed the certificate. Also False if that cannot be verified."""
     try:
-        from cryptography.x509 import load_der_x509_certificate as load
-
         load(certificate).verify_directly_issued_by(load(issuer))
     except Exception:  # its exception classes are missing if the library is
         return False
@@ -157,5 +156,5 @@ def _invalid(alternatives: Sequence[Certificate | RevocationList], now_s: int, w
 def _read(path: Path) -> Bundle | None:
     try:
         return certificate_files.read(path) if path.is_file() else None
-    except (OSError, PemError):
+    except OSError, PemError:
         return None

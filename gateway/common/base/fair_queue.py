@@ -5,7 +5,7 @@ member that asks for little is served almost at once, and members that always as
 """
 
 from heapq import heappop, heappush
-from typing import Generic, TypeVar, final
+from typing import TypeVar, final
 
 T = TypeVar("T")
 
@@ -19,7 +19,7 @@ class Share:
 
 
 @final
-class FairQueue(Generic[T]):
+class FairQueue[T]:
     def __init__(self) -> None:
         # Each entry has: the member's use after its step, its number in the order of joining, the cost, the member
         self._heap: list[tuple[int, int, int, T]] = []

@@ -1,7 +1,7 @@
 """A FIFO queue that needs almost no memory while empty, as most are."""
 
 from collections.abc import Iterator
-from typing import Final, Generic, TypeVar, cast, final
+from typing import Final, TypeVar, cast, final
 
 from mypy_extensions import i64
 
@@ -11,7 +11,7 @@ SPARE: Final = 64  # consumed slots before the list is compacted
 
 
 @final
-class Fifo(Generic[T]):
+class Fifo[T]:
     """A FIFO queue built on a list. An empty collections.deque takes 600 bytes, and each client has five queues."""
 
     def __init__(self, items: list[T] | None = None) -> None:

@@ -68,7 +68,7 @@ class Hints:
             record["late"] = self.late
         return record
 
-    def is_same(self, other: "Hints") -> bool:
+    def is_same(self, other: Hints) -> bool:
         """This is much faster than packing both."""
         has_same_names = self.apart_by == other.apart_by and self.login == other.login
         has_same_doubts = self.unsure_label == other.unsure_label and self.is_time_unsure == other.is_time_unsure
@@ -120,7 +120,7 @@ def _parsed(packed: bytes) -> Hints:
     hints = Hints()
     try:
         record = json.loads(packed)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return hints
     if not isinstance(record, dict):
         return hints

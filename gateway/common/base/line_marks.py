@@ -47,7 +47,7 @@ def unpack_mark(packed: bytes) -> LineMark | None:
     if mark is None:
         try:
             name, sends_rules, *kept_by = json.loads(packed)
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             return None
         if len(_marks) >= _CACHED_MAX:
             _marks.clear()

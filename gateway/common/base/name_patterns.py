@@ -12,7 +12,7 @@ def matches(text: str, pattern: str) -> bool:
     return fnmatchcase(text, pattern.replace("[", "[[]"))
 
 
-def any_of(patterns: list[str]) -> "re.Pattern[str]":
+def any_of(patterns: list[str]) -> re.Pattern[str]:
     """Combine patterns, so that one ``match`` tests a text against all of them."""
     return re.compile("|".join([translate(pattern.replace("[", "[[]")) for pattern in patterns]) or "(?!)")
 

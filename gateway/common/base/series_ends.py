@@ -32,7 +32,7 @@ def is_valid_mark(packed: bytes) -> bool:
     """Check a mark that another gateway has sent."""
     try:
         tags_of_ends(packed)
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         return False
     return True
 

@@ -53,7 +53,7 @@ class TagRule:
         """Return what another gateway needs to apply this row."""
         return [self.name, self.address, str(self._scale), str(self._offset), self.unit, str(int(self.is_stored))]
 
-    def for_part(self, address: str) -> "TagRule":
+    def for_part(self, address: str) -> TagRule:
         """Return what this row for all parts says of one of them."""
         name = self.name[:-1] + address[len(self.address) - 1 :]
         return TagRule(name, address, self.topic, self._scale, self._offset, self.unit, self.is_stored)

@@ -47,7 +47,7 @@ class Bucket:
 class Meter:
     """A set of rate limits that all apply, optionally together with a meter that several clients share."""
 
-    def __init__(self, rates: list[tuple[int, int]], shared: "Meter | None", now: int) -> None:
+    def __init__(self, rates: list[tuple[int, int]], shared: Meter | None, now: int) -> None:
         self._buckets: list[Bucket] = [Bucket(count, seconds, now) for count, seconds in rates]
         self._shared = shared
 

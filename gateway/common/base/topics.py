@@ -41,7 +41,7 @@ class Subscription:
         return self.qos | flags | self.retain_handling << 4
 
     @staticmethod
-    def from_row(sid: int, filter: str, options: int, identifier: int) -> "Subscription":
+    def from_row(sid: int, filter: str, options: int, identifier: int) -> Subscription:
         """The subscription of a stored row; the inverse of ``options``."""
         return Subscription(sid, filter, options & 3, options & 4 != 0, options & 8 != 0, options >> 4 & 3, identifier)
 

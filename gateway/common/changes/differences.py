@@ -220,13 +220,13 @@ class _Node:
         self._split: dict[str, _Node] | None = None
         self._positions: dict[str, int] = {}  # of the branches that have returned
 
-    def branches_at(self, path: Path) -> "dict[str, _Node] | None":
+    def branches_at(self, path: Path) -> dict[str, _Node] | None:
         try:
             return self.node_at(path)._branches()
         except LookupError:
             return None
 
-    def node_at(self, path: Path) -> "_Node":
+    def node_at(self, path: Path) -> _Node:
         """Raises LookupError if a row or a tag on the way is missing."""
         if not path:
             return self
@@ -235,7 +235,7 @@ class _Node:
             raise LookupError(name)
         return branches.setdefault(name, _Node([*self._path, name], None)).node_at(path[1:])
 
-    def _branches(self) -> "dict[str, _Node]":
+    def _branches(self) -> dict[str, _Node]:
         if self._split is None:
             branches = _branches(self._path, self.value)
             if branches is None:

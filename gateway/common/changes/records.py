@@ -25,6 +25,7 @@ from gateway.common.util import toml_file
 from gateway.common.util.files import copy_owner, make_folder, remove_durably, replace
 from gateway.common.util.text import TextError
 from gateway.common.util.times import utc_ms
+lazy from gateway.common.settings import file as settings_file
 
 FOLDER: Final = "changes"
 RECORDS_MAX: Final = 200
@@ -180,8 +181,6 @@ def note_loaded(settings: Settings) -> None:
         if data == path.read_bytes():
             keep_valid(path, text)
         else:  # the upgrade step; a read-only file is brought forward each time that it is read
-            from gateway.common.settings import file as settings_file  # the broker seldom needs tomlkit
-
             with contextlib.suppress(SettingsError):
                 settings_file.write(path, text, settings_file.stamp())
         Records(settings.data_dir).catch_up(present, edited_at)

@@ -7,41 +7,37 @@ An argument that is left out is not sent. The names and fields are released, so 
 """
 # mypy: disable-error-code="empty-body"
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Literal, Unpack
+from typing import Literal, Unpack
 
 from gateway.common.control.declaration import command, form_of
 from gateway.common.status.sources import CurrentMessage, OwnedTopic
-
-if TYPE_CHECKING:  # a short-lived command need not load every record
-    from gateway.common.control.results import (
-        DoctorFacts,
-        Expectation,
-        LineMachine,
-        LiveRecords,
-        OpenedProbe,
-        OutputFacts,
-        OutputPosition,
-        ProbeEvents,
-        SessionsByRole,
-        SettingsSources,
-        TrafficRows,
-        ValueSample,
-    )
-    from gateway.common.status.alarms import AlarmsStatus, ProblemRow
-    from gateway.common.status.broker import Report, Status
-    from gateway.common.status.health import HealthFacts
-    from gateway.common.status.history import HistoryStatus
-    from gateway.common.status.inputs import Probe, Progress
-    from gateway.common.status.outputs import LastRun, Writing
-    from gateway.common.status.process import Bans
-    from gateway.common.status.resend import CountPeriod, Resend, UnnamedRun
-    from gateway.common.status.sessions import AbandonedRow, EditProgress, QueueExtent, SessionRow
-    from gateway.common.status.sources import ForeignSender, Removals, SourceFacts
-    from gateway.common.status.sparkplug import NodeMessages, NodeRow
-    from gateway.common.status.uplinks import ListedUplink, UplinkStatus
+lazy from gateway.common.control.results import (
+    DoctorFacts,
+    Expectation,
+    LineMachine,
+    LiveRecords,
+    OpenedProbe,
+    OutputFacts,
+    OutputPosition,
+    ProbeEvents,
+    SessionsByRole,
+    SettingsSources,
+    TrafficRows,
+    ValueSample,
+)
+lazy from gateway.common.status.alarms import AlarmsStatus, ProblemRow
+lazy from gateway.common.status.broker import Report, Status
+lazy from gateway.common.status.health import HealthFacts
+lazy from gateway.common.status.history import HistoryStatus
+lazy from gateway.common.status.inputs import Probe, Progress
+lazy from gateway.common.status.outputs import LastRun, Writing
+lazy from gateway.common.status.process import Bans
+lazy from gateway.common.status.resend import CountPeriod, Resend, UnnamedRun
+lazy from gateway.common.status.sessions import AbandonedRow, EditProgress, QueueExtent, SessionRow
+lazy from gateway.common.status.sources import ForeignSender, Removals, SourceFacts
+lazy from gateway.common.status.sparkplug import NodeMessages, NodeRow
+lazy from gateway.common.status.uplinks import ListedUplink, UplinkStatus
 
 Commit = int  # its number, for ``is_saved``
 

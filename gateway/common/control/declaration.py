@@ -1,24 +1,24 @@
 """What makes a control command known to the type checker. Nothing here is checked at run time."""
 
 from collections.abc import Callable
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
 
 
-class Call(dict[str, Any], Generic[Result]):
+class Call[Result](dict[str, Any]):
     """A request as it is sent, such as ``{"cmd": "session", "client_id": "press"}``."""
 
 
-class Command(str, Generic[Arguments, Result]):
+class Command[**Arguments, Result](str):
     """A command's name as it is sent."""
 
     def call(self, /, *_: Arguments.args, **arguments: Arguments.kwargs) -> Call[Result]:
         return Call(cmd=str(self), **arguments)
 
 
-def command(signature: Callable[Arguments, Result]) -> Command[Arguments, Result]:
+def command[**Arguments, Result](signature: Callable[Arguments, Result]) -> Command[Arguments, Result]:
     """Declare a command by a function without a body, which has only keyword arguments."""
     return Command(signature.__name__)
 

@@ -100,7 +100,7 @@ def _parse(line: bytes) -> AuditEntry:
     damaged = AuditEntry(time_ms=None, author="", role="", address="", operation="damaged entry", details="", result=OK)
     try:
         entry = damaged | cast(AuditEntry, dict(json.loads(line)))  # an old entry has no result
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return damaged
     return entry if isinstance(entry["time_ms"], int) else entry | {"time_ms": None}
 
@@ -114,7 +114,7 @@ def deleted(path: Path) -> list[Deleted]:
     """List the deleted predecessors of a file, oldest first."""
     try:
         return [Deleted(*map(int, row)) for row in json.loads(_deleted_file(path).read_bytes())]
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return []
 
 

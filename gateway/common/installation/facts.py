@@ -57,7 +57,7 @@ def volatile_reason(path: Path = PATH) -> str:
     """Return why writes will not survive a reboot; "" if they will, or if this is not an appliance."""
     try:
         found = read(path)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return "" if found is None or found.is_writable else f"data partition {found.data}: {found.data_reason}"
 
@@ -66,6 +66,6 @@ def about(path: Path = ABOUT) -> dict[str, str]:
     """Return the image's metadata; empty if this is not an appliance."""
     try:
         found = json.loads(path.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     return found if isinstance(found, dict) else {}

@@ -124,11 +124,11 @@ class Problem:
         """The name of its alarm."""
         return self.alarm_name or self.code
 
-    def variant(self, *, name: str, **differences: Any) -> "Problem":
+    def variant(self, *, name: str, **differences: Any) -> Problem:
         """Return another row with this row's code, whose guide the reference names only once."""
         return replace(self, name=name, health_code=self.code, guide="", **differences)
 
-    def found(self, subject: str = "", /, *, label: str = "", **fields: Any) -> "Found":
+    def found(self, subject: str = "", /, *, label: str = "", **fields: Any) -> Found:
         """Describe one case. The fields are JSON values. If the subject is a destination's client id, ``label`` is the
         name that the message has in its place.
         """
@@ -153,12 +153,12 @@ class Found(NamedTuple):
     def text(self) -> str:
         return f"{self.headline}: {self.detail}" if self.detail else self.headline
 
-    def worded(self, message: str, **more: str) -> "Found":
+    def worded(self, message: str, **more: str) -> Found:
         """Take the headline and the detail from this template."""
         headline, detail = _headline_and_detail(message, parameters(self.subject, self.fields) | more)
         return self._replace(headline=headline, detail=detail)
 
-    def with_text(self, text: str) -> "Found":
+    def with_text(self, text: str) -> Found:
         return self._replace(headline=text, detail="")
 
     @property
@@ -174,23 +174,23 @@ class Found(NamedTuple):
         found = DestinationId(kind, self.subject) if kind else destination_of(self.subject)
         return None if found.kind == SUBSCRIBER else found
 
-    def lasting(self, lasted_ms: int) -> "Found":
+    def lasting(self, lasted_ms: int) -> Found:
         return self._replace(lasted_ms=lasted_ms)
 
-    def harmless_if(self, condition: bool) -> "Found":
+    def harmless_if(self, condition: bool) -> Found:
         return self._replace(is_harmless=condition)
 
     def at(
         self, machine: str = HERE, *, where: str = "", publisher: str = "", topic: str = "", collector: str = ""
-    ) -> "Found":
+    ) -> Found:
         return self._replace(place=Place(machine, where, publisher, topic, collector))
 
-    def at_client(self, machine: str, role: str, where: str = "") -> "Found":
+    def at_client(self, machine: str, role: str, where: str = "") -> Found:
         """Limit it to the flows of its subject, whose role is that of a publisher or of a collector."""
         publisher, collector = (self.subject, "") if role == PUBLISHER else ("", self.subject)
         return self.at(machine, where=where, publisher=publisher, collector=collector)
 
-    def lowered_if(self, condition: bool) -> "Found":
+    def lowered_if(self, condition: bool) -> Found:
         """Make an error a warning, or a warning a note."""
         return self._replace(is_lowered=condition)
 

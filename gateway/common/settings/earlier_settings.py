@@ -50,7 +50,7 @@ def recorded_shapes(data_dir: Path) -> Shapes | None:
     try:
         tables = json.loads((data_dir / SHAPES_FILE).read_bytes())
         return {table: {name: dict(keys) for name, keys in rows.items()} for table, rows in tables.items()}
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return None
 
 

@@ -22,7 +22,7 @@ class Effect(NamedTuple):
     text: str
     applies: Callable[[Edited], object] = lambda edited: True
 
-    def when(self, applies: Callable[[Edited], object]) -> "Effect":
+    def when(self, applies: Callable[[Edited], object]) -> Effect:
         return self._replace(applies=applies)
 
 

@@ -35,7 +35,7 @@ class RowError(ValueError):
         super().__init__(invalid_key(path, value, f"expected {expected}"))
         self.path, self.value, self.expected = path, value, expected
 
-    def inside(self, path: str) -> "RowError":
+    def inside(self, path: str) -> RowError:
         """Return this error with ``path`` prepended."""
         return RowError(path + self.path, self.value, self.expected)
 

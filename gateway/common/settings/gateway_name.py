@@ -67,7 +67,7 @@ def taken_names(data_dir: Path) -> TakenNames | None:
     """Return None if the record is missing or unreadable."""
     try:
         return {queue: str(name) for queue, name in json.loads(_text_of(data_dir / TAKEN_NAMES_FILE)).items()}
-    except (ValueError, AttributeError, RecursionError):
+    except ValueError, AttributeError, RecursionError:
         return None
 
 

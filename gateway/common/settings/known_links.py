@@ -37,7 +37,7 @@ def known_links(file: Path | None) -> dict[str, KnownLink] | None:
         return None if file is None else {key: KnownLink(*link) for key, link in json.loads(file.read_bytes()).items()}
     except FileNotFoundError:
         return None
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return {}
 
 

@@ -19,7 +19,7 @@ class Port(NamedTuple):
     def is_management(self) -> bool:
         return self.key in MANAGEMENT_KEYS
 
-    def overlaps(self, other: "Port") -> bool:
+    def overlaps(self, other: Port) -> bool:
         """Return whether two listener addresses conflict.
 
         A host name other than localhost conflicts only with itself.

@@ -117,7 +117,7 @@ def _changed(path: Path, text: str, wanted: dict[str, Any], change: Callable[[An
         change(document)
         changed = document.as_string()
         good = tomllib.loads(changed) == wanted
-    except (tomlkit.exceptions.TOMLKitError, TypeError, AttributeError, ValueError, RecursionError):
+    except tomlkit.exceptions.TOMLKitError, TypeError, AttributeError, ValueError, RecursionError:
         good = False
     if not good:
         raise SettingsError(f"{path}: its rows cannot be changed in place: edit the file manually")

@@ -33,7 +33,7 @@ class SettingsOrigins:
         return json.dumps([str(self.config) if self.config else None, self.sets, self.options])
 
     @classmethod
-    def decoded(cls, text: str) -> "SettingsOrigins":
+    def decoded(cls, text: str) -> SettingsOrigins:
         config, sets, options = json.loads(text)
         return cls(Path(config) if config else None, tuple(sets), tuple((name, value) for name, value in options))
 

@@ -86,10 +86,10 @@ def unpack(message: bytes) -> list[Fact]:
         for name, *fields in json.loads(message):
             if (kind := _KINDS.get(name)) is not None:
                 types = _FIELD_TYPES[kind]
-                if not all(map(_is_valid, fields, types)):
+                if not all(map(_is_valid, fields, types, strict=False)):
                     raise ValueError(f"a fact of the kind {name} has a wrong field")
                 facts.append(kind(*fields[: len(types)]))
-    except (TypeError, RecursionError):
+    except TypeError, RecursionError:
         raise ValueError("the message has no facts") from None
     return facts
 

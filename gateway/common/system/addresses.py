@@ -7,6 +7,7 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
+lazy import fcntl  # the remote CLI imports this module on any system
 
 from gateway.common.util.files import text_or_empty
 
@@ -76,6 +77,4 @@ def interfaces(folder: Path | None = None) -> list[str]:
 
 
 def _ioctl(sock: socket.socket, request: int, argument: bytes) -> bytes:
-    import fcntl  # the remote CLI imports this module on any system
-
     return fcntl.ioctl(sock, request, argument)

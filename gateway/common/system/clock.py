@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, final
 
 from gateway.common.util.times import utc_ms
+lazy from gateway.common.system.process import LIBC  # the remote CLI imports this module on any system
 
 PLAUSIBLE_GAP_MS: Final = 10 * 365 * 86_400_000  # a longer gap is a broken clock, synchronised or not
 
@@ -68,7 +69,7 @@ def boot_id() -> str:
     """
     try:
         return PROC_BOOT_ID.read_text(encoding="ascii").strip()
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         given = os.environ.get(BOOT_ID, "")
         return "-".join((given[:8], given[8:12], given[12:16], given[16:20], given[20:])) if len(given) == 32 else ""
 
@@ -97,12 +98,10 @@ def ntp_synchronised() -> bool:
 
     If a sandbox blocks adjtimex, as the appliance's does, use the marker file.
     """
-    from gateway.common.system.process import LIBC  # the remote CLI imports this module on any system
-
     try:
         timex = _Timex()
         state: int = LIBC.adjtimex(ctypes.byref(timex))
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return False
     if state < 0 and ctypes.get_errno() == errno.EPERM:
         return SYNCHRONISED.exists()

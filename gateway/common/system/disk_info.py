@@ -117,7 +117,7 @@ def disk_of(path: Path, root: Path = ROOT) -> Disk | None:
             if (folder / "partition").exists():
                 folder = folder.parent
             below = sorted(folder.glob("slaves/*"))
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             return None
         if not below:
             break

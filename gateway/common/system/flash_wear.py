@@ -219,7 +219,7 @@ def _box_row(text: object) -> _BoxRow | None:
     try:
         disk, boot_id, raw, total, mirrored = json.loads(str(text))
         return _BoxRow(disk, boot_id, int(raw), int(total), int(mirrored))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 

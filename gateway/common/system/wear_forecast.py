@@ -69,7 +69,7 @@ class WearForecast:
             unsaved = max(0, self._total - int(stored["total"]))
             hours[-1].written += unsaved
             hours[-1].causes[_main_cause(list(hours)[-2:])] += unsaved  # their own cause was not stored
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             return
         if hours[-1].began <= now:
             self._hours = hours

@@ -16,6 +16,7 @@ from typing import Final
 from gateway.common.errors import reraised
 from gateway.common.util.pem import Bundle, PemError, block, chain_order
 from gateway.common.util.python_command import python_command
+lazy from gateway.common.util.x509_reader import bundle_or_error
 
 BYTES_MAX: Final = 1 << 20
 READER_S_MAX: Final = 60
@@ -100,8 +101,6 @@ def _from_base64(body: str, damage: str) -> bytes:
 def _decoded(parts: tuple[Part, ...], passphrase: bytes | None) -> Bundle | PemError:
     """The error is returned, so that it is cached too: the broker reads its files every few seconds."""
     if "cryptography.x509" in sys.modules:
-        from gateway.common.util.x509_reader import bundle_or_error
-
         return bundle_or_error(parts, passphrase)
     command = python_command(f"{__package__}.x509_reader")
     with reraised((OSError, subprocess.TimeoutExpired), as_=PemError, about="the reader of certificates has failed"):

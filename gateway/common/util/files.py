@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
+lazy import fcntl  # Windows lacks it
+lazy import msvcrt
 
 FileVersion = tuple[int, int, int] | None
 PRIVATE: Final = 0o700  # the mode of the data folder, and of each folder in it
@@ -36,8 +38,6 @@ def locked(path: Path, folder_mode: int = PRIVATE) -> Iterator[None]:
 @contextmanager
 def folder_lock(folder: Path, alone: bool) -> Iterator[None]:
     """Wait for a folder's lock, and hold it for the block. Unless ``alone``, others may share it. Raises OSError."""
-    import fcntl  # Windows lacks it
-
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX if alone else fcntl.LOCK_SH)
@@ -49,15 +49,11 @@ def folder_lock(folder: Path, alone: bool) -> Iterator[None]:
 def lock_now(descriptor: int) -> None:
     """Lock an open file until it is closed. Raises BlockingIOError if another process holds the lock."""
     if sys.platform == "win32":
-        import msvcrt
-
         try:
             msvcrt.locking(descriptor, msvcrt.LK_NBLCK, 1)
         except PermissionError as error:
             raise BlockingIOError(error.errno, error.strerror) from None
     else:
-        import fcntl
-
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
@@ -170,7 +166,7 @@ def sync_folder(folder: Path | int) -> None:
         os.close(descriptor)
 
 
-def is_read_only(figures: "os.statvfs_result") -> bool:
+def is_read_only(figures: os.statvfs_result) -> bool:
     return bool(figures.f_flag & os.ST_RDONLY)
 
 

@@ -1,13 +1,13 @@
 """Find the topic filters that overlap a topic or another filter."""
 
 from collections.abc import Iterable, Iterator
-from typing import Generic, TypeVar, final
+from typing import TypeVar, final
 
 T = TypeVar("T")
 
 
 @final
-class FilterIndex(Generic[T]):
+class FilterIndex[T]:
     """Values by topic filter. Unlike the router's trie, it is searched with filters too."""
 
     __slots__ = ("_children", "_values")

@@ -5,6 +5,8 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
+lazy from jsonschema import Draft202012Validator, validators  # 5 MB, which most commands do not need
+
 from gateway.common.base.wording import plural
 from gateway.common.messages import Message, message
 
@@ -31,7 +33,6 @@ def _validator() -> Any:
 
     Every ``$`` in a pattern is taken for that anchor, so a pattern cannot contain a literal one.
     """
-    from jsonschema import Draft202012Validator, validators  # 5 MB, which most commands do not need
 
     def pattern(validator: Any, regex: str, value: object, schema: object) -> Any:
         return Draft202012Validator.VALIDATORS["pattern"](validator, regex.replace("$", r"\Z"), value, schema)

@@ -9,7 +9,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 
-async def in_thread(work: Callable[[], T]) -> T:
+async def in_thread[T](work: Callable[[], T]) -> T:
     """Like asyncio.to_thread, but a thread that hangs does not delay the broker's exit."""
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()

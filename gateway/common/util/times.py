@@ -4,6 +4,7 @@ import re
 import time
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Final
+lazy import zoneinfo
 
 from gateway.common.util.units import UNITS_MS
 
@@ -60,7 +61,7 @@ def parse_time(text: str, now_ms: int, local: bool = False) -> int:
         if moment.tzinfo is None and not local:
             moment = moment.replace(tzinfo=UTC)
         return max(0, round(moment.timestamp() * 1000))
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise ValueError(f"{text}: expected {EXPECTED}") from None
 
 
@@ -73,13 +74,11 @@ def parse_future_time(text: str, now_ms: int) -> int:
 
 def zone_named(name: str) -> tzinfo:
     """Read a zone such as Europe/Berlin or UTC+01:00. Raises ValueError."""
-    import zoneinfo  # the broker never needs it
-
     try:
         if name.startswith("UTC"):
             return datetime.strptime(name.removeprefix("UTC") or "Z", "%z").tzinfo or UTC
         return zoneinfo.ZoneInfo(name)
-    except (zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):
+    except zoneinfo.ZoneInfoNotFoundError, OSError, ValueError:
         raise ValueError(f"zone {name}: expected a time zone such as Europe/Berlin or UTC+01:00") from None
 
 

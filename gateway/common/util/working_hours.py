@@ -71,7 +71,7 @@ def working_hours(text: str) -> WorkingHours | None:
     if last_word[:1].isalpha():
         try:
             zone = zoneinfo.ZoneInfo(last_word)
-        except (zoneinfo.ZoneInfoNotFoundError, OSError):
+        except zoneinfo.ZoneInfoNotFoundError, OSError:
             raise ValueError(last_word) from None
     else:
         shifts = text
@@ -98,7 +98,7 @@ def gateway_zone() -> str:
     name = place.rpartition("zoneinfo/")[2]
     try:
         zoneinfo.ZoneInfo(name)
-    except (zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):
+    except zoneinfo.ZoneInfoNotFoundError, OSError, ValueError:
         return zone_text(datetime.fromtimestamp(utc_ms() / 1000).astimezone())
     return "UTC" if name == "Etc/UTC" else name
 

@@ -45,7 +45,7 @@ class CsvFile:
         csv.field_size_limit(max(csv.field_size_limit(), TAIL_BYTES))
         try:  # the first row is the header, or is cut off
             self._remember(Counter(row[_ID] for row in csv.reader(line.decode() for line in rows[1:])))
-        except (csv.Error, IndexError, UnicodeDecodeError):
+        except csv.Error, IndexError, UnicodeDecodeError:
             raise FileError(f"{self._path}: expected UTF-8 rows with {len(COLUMNS)} columns") from None
 
     def write(self, rows: Sequence[Row]) -> int:

@@ -5,6 +5,9 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, final
+lazy import sqlite3
+
+lazy import sqlite_utils
 
 from gateway.common.errors import reraised
 from gateway.common.util.files import synced
@@ -52,10 +55,6 @@ class Database:
         self._database: Any = None
 
     def open(self) -> None:
-        import sqlite3  # imported late, since other commands do not need it
-
-        import sqlite_utils
-
         try:
             connection = sqlite3.connect(self._path, check_same_thread=False)  # one thread at a time
             self._database = database = sqlite_utils.Database(connection)
@@ -94,7 +93,7 @@ class Database:
         with reraised(Exception, as_=FileError, about=f"{self._path}: cannot be written"):
             with synced(self._path.parent), self._database.atomic():
                 found = [[]] * len(rows) if self._values is None else self._values.of(rows)
-                return sum(map(self._insert, rows, found))
+                return sum(map(self._insert, rows, found, strict=False))
 
     def _insert(self, row: Row, values: list[Values]) -> bool:
         """Insert a message with its values, unless it is already stored."""
@@ -153,7 +152,7 @@ class Lines:
         for line in tail[:end].splitlines()[1 if start else 0 :]:
             try:
                 self._remember(json.loads(line).get("ingest", ""))
-            except (ValueError, AttributeError):
+            except ValueError, AttributeError:
                 raise FileError(f"{self._path}: expected JSON objects, found {line[:40]!r}") from None
 
     def write(self, rows: Sequence[Row]) -> int:

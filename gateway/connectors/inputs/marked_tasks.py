@@ -12,7 +12,7 @@ MEMBER: Final = ContextVar("member", default=NOBODY)
 
 
 def mark_new_tasks(marker: StepMarker) -> None:
-    def create_task(loop: asyncio.AbstractEventLoop, work: Any, **options: Any) -> "asyncio.Task[Any]":
+    def create_task(loop: asyncio.AbstractEventLoop, work: Any, **options: Any) -> asyncio.Task[Any]:
         return asyncio.Task(_Marked(work, marker), loop=loop, **options)
 
     asyncio.get_running_loop().set_task_factory(create_task)

@@ -275,7 +275,7 @@ class Runner:
             progress["unsent_since"] = unsent_since
         return progress
 
-    def _request(self, request: dict[str, Any], peer: ControlProtocol) -> "asyncio.Task[Probe] | str":
+    def _request(self, request: dict[str, Any], peer: ControlProtocol) -> asyncio.Task[Probe] | str:
         if "latest" in request:  # for the live values; the PLC is not asked
             samples = self._latest(request["latest"], request.get("positions"))
             return payload_of(samples).decode() if samples else ""

@@ -44,7 +44,7 @@ async def _run(job: OutputJob, control_socket: Path) -> None:
     asyncio.get_running_loop().add_reader(sys.stdin, os._exit, 0)  # the broker was killed
     try:
         await run(job.row, job.data_dir, control_socket)
-    except* (BrokerLostError, ClientError):
+    except* BrokerLostError, ClientError:
         pass  # the broker logs why it closes a connection
     except* Exception:
         traceback.print_exc()

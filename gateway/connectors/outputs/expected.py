@@ -43,7 +43,7 @@ class Expected:
     resends: list[Mark] = field(default_factory=list)  # before each number, copies from that place on were stored
 
     @classmethod
-    def from_json(cls, document: dict[str, Any]) -> "Expected":
+    def from_json(cls, document: dict[str, Any]) -> Expected:
         found = cls(**{key: value for key, value in document.items() if key in cls.__dataclass_fields__})
         found.start, found.last = Mark(*found.start), Mark(*found.last)
         found.samples = [ExpectedRow(point, Mark(*mark)) for point, mark in found.samples]
@@ -81,7 +81,7 @@ class Expected:
     def is_at_start(self, mark: Mark) -> bool:
         return (mark.offset, mark.utc) == (self.start.offset, self.start.utc)
 
-    def inherit(self, former: "Expected", found: Found, is_whole: bool) -> None:
+    def inherit(self, former: Expected, found: Found, is_whole: bool) -> None:
         """Take over a database from an output that has left it. ``is_whole`` says that it has lost no rows."""
         if former.has_rows and not self.has_rows and not found.lacks_table:
             self.has_rows, self.samples, self.table = True, former.samples, found.table

@@ -173,6 +173,6 @@ class FactWriter:
                 batches.append(last._replace(sweep=sweep, complete=complete))
             for batch in batches:
                 await asyncio.to_thread(database.write_facts, batch)
-        except (UnavailableError, FactsRefusedError):
+        except UnavailableError, FactsRefusedError:
             names.forget_writes()
             raise

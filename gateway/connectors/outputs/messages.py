@@ -19,13 +19,13 @@ class Message(NamedTuple):
     is_backlog: bool = False  # it comes from the disk
     reason: str = ""  # why the server has refused the points
     is_given_up: bool = False  # it becomes a dead letter for ``reason``, once its other points are decided
-    whole: "Message | None" = None  # as it has arrived, if some of its points are stored
+    whole: Message | None = None  # as it has arrived, if some of its points are stored
     losses: int = 0  # how often the database had lost rows when they were
 
-    def reduced_to(self, points: list[bytes], losses: int) -> "Message":
+    def reduced_to(self, points: list[bytes], losses: int) -> Message:
         return self._replace(points=points, size=sum(map(len, points)), whole=self.whole or self, losses=losses)
 
-    def after(self, losses: int) -> "Message":
+    def after(self, losses: int) -> Message:
         """Return the whole message if its stored points may have been lost."""
         return self if self.whole is None or self.losses == losses else self.whole
 

@@ -168,7 +168,7 @@ class RepublishDriver:
                 await self._arrivals.open()
                 await self._arrivals.subscribe([Subscription(name, 0) for name in self._filters])
                 await self._arrivals.lost.wait()
-            except (LostError, RefusedError):
+            except LostError, RefusedError:
                 pass  # the main session reports the cause
             except asyncio.CancelledError:
                 await self._arrivals.close()

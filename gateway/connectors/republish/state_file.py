@@ -80,7 +80,7 @@ def _early_of(found: dict[str, Any]) -> list[StoredData]:
     ]
 
 
-def _read(path: Path, convert: Callable[[dict[str, Any]], _T]) -> _T | None:
+def _read[T](path: Path, convert: Callable[[dict[str, Any]], _T]) -> _T | None:
     try:
         text = path.read_text(encoding="utf-8")
     except FileNotFoundError:
@@ -92,7 +92,7 @@ def _read(path: Path, convert: Callable[[dict[str, Any]], _T]) -> _T | None:
         if found["version"] != _VERSION:
             raise ValueError
         return convert(found)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise StateFileError(f"{path}: expected a state file of forebay sparkplug republish") from None
 
 

@@ -31,7 +31,7 @@ def warning_of_lockout(gateway: Gateway, added: Collection[str]) -> Iterator[Non
 def _unverified_clients(gateway: Gateway, added: Collection[str]) -> list[str]:
     try:
         rows = gateway.ask(commands.sessions)
-    except (NoBrokerError, RefusedError):
+    except NoBrokerError, RefusedError:
         return []
     return sorted(
         f"{quoted(row['client_id'])} (user {quoted(row['user'] or '')})"

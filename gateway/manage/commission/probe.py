@@ -46,7 +46,7 @@ class OutputLine:
 
 
 Output = ConnectionAction | Question | OutputLine
-Script = Generator[None, None, None]
+Script = Generator[None]
 
 
 @final
@@ -189,7 +189,7 @@ class Probe:
     def _counts(self, message: Message) -> tuple[int, ...]:
         return message.integers.get(self.findings.counter or "", ())
 
-    def _settled(self, start: int) -> Generator[None, None, None]:
+    def _settled(self, start: int) -> Generator[None]:
         """Wait until no late message has arrived for a while.
 
         The wait begins with the node's first message, which may come some time after it connects.

@@ -115,7 +115,7 @@ class _Trial:
         """Connect again with the login as it is now, without reporting, and tell whether the broker accepts it."""
         try:
             return (await self._connect(lambda step, what: None)).reason == 0
-        except (ClientError, DialError):
+        except ClientError, DialError:
             return False
 
     async def log_in(self) -> None:

@@ -176,7 +176,7 @@ def _join(latest: dict[Hashable, _Event], row: Row, keys: Sequence[Hashable]) ->
     return event
 
 
-def by_event(rows: Iterable[R]) -> list[list[R]]:
+def by_event[R: Row](rows: Iterable[R]) -> list[list[R]]:
     """Group rows in the order of their first. A row without an event is alone."""
     groups: dict[object, list[R]] = {}
     for number, row in enumerate(rows):

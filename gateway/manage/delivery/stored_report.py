@@ -23,6 +23,7 @@ from gateway.common.util.times import is_relative, parse_time
 from gateway.manage.delivery.report_events import Row, alarm_delays_ms, assign_events, name_machines
 from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.source_lookup import read_records, topics_of
+lazy from gateway.broker.store.admin.report_reader import read_rows  # it loads the store, which would slow each status
 
 DEFAULT_PERIOD: Final = "7d"
 
@@ -99,8 +100,6 @@ def _declared(settings: Settings) -> tuple[Declared, ...]:
 
 
 def read_while_stopped(gateway: Gateway, prefix: str) -> Snapshot:
-    from gateway.broker.store.admin.report_reader import read_rows  # it loads the store, which would slow each status
-
     return read_rows(gateway.data_dir / DATABASE, prefix)
 
 

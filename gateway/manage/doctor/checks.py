@@ -11,7 +11,7 @@ import functools
 import importlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Generic, NamedTuple, ParamSpec, TypeVar, final
+from typing import Any, Final, NamedTuple, ParamSpec, TypeVar, final
 
 from gateway.common.problems.problem import Found
 from gateway.manage.doctor.snapshot_index import Case
@@ -29,7 +29,7 @@ class Known(NamedTuple):
 
 
 @final
-class CheckList(Generic[_Inputs]):
+class CheckList[**Inputs]:
     def __init__(self) -> None:
         self._checks: list[Callable[_Inputs, Iterable[Found]]] = []
 

@@ -13,12 +13,11 @@ from gateway.common.problems.problem import Found
 from gateway.manage.doctor import checks
 from gateway.manage.doctor.snapshot_index import Case
 from gateway.manage.gateway import Gateway
+lazy from gateway.manage.doctor.sample_review import doubts_in
 
 
 @checks.costly
 def _in_samples(gateway: Gateway) -> Iterator[Found]:
-    from gateway.manage.doctor.sample_review import doubts_in  # the health does not need the reader
-
     samples = gateway.ask(commands.value_samples)
     return check(doubts_in(samples, gateway.settings))
 

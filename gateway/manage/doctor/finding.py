@@ -123,7 +123,7 @@ class Report:
         } | ({"labels": self.labels} if for_text else {})
 
     @classmethod
-    def from_dict(cls, sent: Mapping[str, Any]) -> "Report":
+    def from_dict(cls, sent: Mapping[str, Any]) -> Report:
         flows = [_restored(Flow, row) for row in sent["flows"]]
         findings = [_restored(Finding, row) for row in sent["findings"]]
         left_out = sent["flows_left_out"], sent["topics_left_out"]
@@ -135,7 +135,7 @@ def _plain(row: Finding | Flow, left_out: tuple[str, ...]) -> dict[str, Any]:
     return {name: getattr(row, name) for name in row.__slots__ if name not in left_out}
 
 
-def _restored(kind: type[_Row], sent: Mapping[str, Any]) -> _Row:
+def _restored[Row: ("Finding", "Flow")](kind: type[_Row], sent: Mapping[str, Any]) -> _Row:
     """Undo ``_plain`` and JSON. A gateway of another release may send other fields."""
     known: dict[str, Any] = {name: sent[name] for name in kind.__slots__ if name in sent}
     known |= {name: tuple(value) for name, value in known.items() if isinstance(value, list)}

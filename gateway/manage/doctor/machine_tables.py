@@ -29,6 +29,17 @@ from gateway.manage.machines.counter_names import is_named_like_counter, may_hav
 from gateway.manage.machines.source_directory import LISTED_MS
 from gateway.manage.machines.source_lookup import read_records, traffic_rows
 from gateway.manage.machines.table_faults import Intrusion, intruders_of, shadowed_tables
+lazy from gateway.broker.services.series.stored_values import StoredValues  # these load the Sparkplug decoder
+lazy from gateway.common.status.row_changes import row_text
+lazy from gateway.manage.editing.row_preview import changed_rows  # it loads the Sparkplug decoder
+lazy from gateway.manage.machines.counters import (
+    fallen_counters,  # it loads the Sparkplug decoder
+    restarted_counters,  # it loads the Sparkplug decoder
+)
+lazy from gateway.manage.machines.stopped_fields import (
+    is_sent,
+    stopped_fields,  # it loads the Sparkplug decoder
+)
 
 FAULTS_MAX: Final = 20  # of each kind
 _NAMED_MAX: Final = 3
@@ -84,8 +95,6 @@ def _restarted_counts(gateway: Gateway, records: Records, rules: list[SourceRule
         )
         if not utc_ms() - LISTED_MS < old_last < new_last:
             continue
-        from gateway.manage.machines.counters import restarted_counters  # it loads the Sparkplug decoder
-
         if names := restarted_counters(gateway, feeding, rule.present_parts):
             yield _count_restarted(records.of_declaration(rule.name).name, names)
 
@@ -104,8 +113,6 @@ def _fallen_counts(gateway: Gateway, settings: Settings) -> list[Found]:
     ]
     if not current:
         return []
-    from gateway.manage.machines.counters import fallen_counters  # it loads the Sparkplug decoder
-
     fallen = fallen_counters(gateway, settings, current, FAULTS_MAX)
     if not fallen:
         return []
@@ -125,8 +132,6 @@ def _stopped_fields(gateway: Gateway, records: Records, settings: Settings) -> I
     """The history is searched only for the machines whose current messages lack a named field."""
     if not (suspects := _lacking_fields(gateway, settings)[:FAULTS_MAX]):
         return
-    from gateway.manage.machines.stopped_fields import stopped_fields  # it loads the Sparkplug decoder
-
     options, names = options_of(suspects), dict[str, list[str]]()
     watched = [own for rule in suspects for part in rule.present_parts for own in (part.filter, part.stored_filter)]
     for field in stopped_fields(gateway, watched):
@@ -142,9 +147,6 @@ def _lacking_fields(gateway: Gateway, settings: Settings) -> list[SourceRule]:
     rules = [rule for rule in settings.source if any(tag.is_stored for tag in rule.tags)]
     if not rules:
         return []
-    from gateway.broker.services.series.stored_values import StoredValues  # these load the Sparkplug decoder
-    from gateway.manage.machines.stopped_fields import is_sent
-
     options, values = settings.source_options, StoredValues()
     given: dict[str, set[str]] = {}  # the stored names, by topic or node
     for stored in current_messages(gateway, [part.filter for rule in rules for part in rule.present_parts]):
@@ -200,9 +202,6 @@ def _fix(machines: list[str], resends: list[str]) -> str:
 
 def _rows(gateway: Gateway, topics: list[str], meant: list[SourceRule]) -> str:
     """Compare how the last values of these topics are stored with what the ``meant`` sources would give."""
-    from gateway.common.status.row_changes import row_text
-    from gateway.manage.editing.row_preview import changed_rows  # it loads the Sparkplug decoder
-
     rows = [
         f"{row_text(row['after'])} on {row['topic']} is "
         + (f"stored as {row_text(row['before'])}" if row["before"] else "not stored")

@@ -8,12 +8,11 @@ from gateway.common.problems.problem import Found
 from gateway.common.status.sources import StoppedField
 from gateway.manage.doctor import checks
 from gateway.manage.gateway import Gateway
+lazy from gateway.manage.machines.stopped_fields import all_stopped_fields  # it loads the Sparkplug decoder
 
 
 @checks.costly
 def check(gateway: Gateway) -> Iterator[Found]:
-    from gateway.manage.machines.stopped_fields import all_stopped_fields  # it loads the Sparkplug decoder
-
     for field in all_stopped_fields(gateway):
         successor = field["new_fields"][0] if len(field["new_fields"]) == 1 else "NEW"
         words = ["forebay", "source", "replace", field.get("source", "SOURCE")]

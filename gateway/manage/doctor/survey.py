@@ -9,6 +9,11 @@ import sys
 from typing import Final
 
 from gateway.common.system import out_of_memory
+lazy from gateway.broker.server.last_good import for_management
+lazy from gateway.common.auth.tokens import READ_ONLY
+lazy from gateway.common.settings.table import SettingsOrigins
+lazy from gateway.manage.doctor.examination import examine
+lazy from gateway.manage.gateway import Caller, Gateway
 
 NICENESS: Final = 5  # a quarter of a busy core
 
@@ -19,12 +24,6 @@ def main() -> int:
     out_of_memory.set_score(out_of_memory.CHORE)
 
     # The imports are most of the work, so they come after that.
-    from gateway.broker.server.last_good import for_management
-    from gateway.common.auth.tokens import READ_ONLY
-    from gateway.common.settings.table import SettingsOrigins
-    from gateway.manage.doctor.examination import examine
-    from gateway.manage.gateway import Caller, Gateway
-
     sources = SettingsOrigins.decoded(sys.stdin.read())
     settings = for_management(sources)
     examine(Gateway(sources, Caller("the health survey", READ_ONLY), lambda _warning: None, settings, settings))

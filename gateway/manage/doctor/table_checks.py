@@ -7,6 +7,7 @@ from gateway.common.problems.problem import Found
 from gateway.manage.doctor import checks
 from gateway.manage.gateway import Gateway, current_settings
 from gateway.manage.machines.counter_names import may_have_counter
+lazy from gateway.manage.doctor import machine_tables
 
 
 @checks.for_health
@@ -14,8 +15,6 @@ def _problems(gateway: Gateway, _known: checks.Known) -> list[Found]:
     settings = current_settings(gateway)
     if not any(rule.has_table for rule in settings.source) and not _has_counters(gateway):
         return []
-    from gateway.manage.doctor import machine_tables
-
     return machine_tables.problems(gateway, settings)
 
 
@@ -28,6 +27,4 @@ def _has_counters(gateway: Gateway) -> bool:
 def _faults(gateway: Gateway) -> list[Found]:
     if not any(rule.has_table for rule in gateway.settings.source):
         return []
-    from gateway.manage.doctor import machine_tables
-
     return list(machine_tables.faults(gateway))

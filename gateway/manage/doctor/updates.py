@@ -6,12 +6,11 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.manage.doctor import checks
 from gateway.manage.gateway import Gateway
+lazy from gateway.common.installation import privileged
 
 
 @checks.costly
 def check(_gateway: Gateway) -> Iterator[Found]:
-    from gateway.common.installation import privileged  # the health does not need it
-
     try:
         status = privileged.update_status()
     except privileged.PrivilegedError:  # only a flashed gateway has publishers

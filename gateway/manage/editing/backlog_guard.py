@@ -106,7 +106,9 @@ def _stored(database: Path, owner: Owner) -> Backlog:
 
 
 def _queues(gateway: Gateway, before: _QueueRules, after: _QueueRules) -> Iterator[str]:
-    for backlog in _backlogs(gateway, lambda owner: any(map(_is_lower, after.of(owner), before.of(owner)))):
+    for backlog in _backlogs(
+        gateway, lambda owner: any(map(_is_lower, after.of(owner), before.of(owner), strict=False))
+    ):
         if not backlog.messages:
             continue
         old, new = before.of(backlog.owner), after.of(backlog.owner)

@@ -5,7 +5,7 @@ An operation collects all its changes in one ``Edit``, and saves that once. It h
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Generic, Protocol, TypedDict, TypeVar, final
+from typing import Any, Final, Protocol, TypedDict, TypeVar, final
 
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import message
@@ -34,7 +34,7 @@ R_co = TypeVar("R_co", bound=_Named, covariant=True)
 
 @final
 @dataclass(frozen=True)
-class RowKind(Generic[R_co]):
+class RowKind[R_co: _Named]:
     table: str  # its name in the settings, and its command
     parse_row: Callable[[Row, str], R_co]
     refuses_shared_name: bool = False  # with another destination; released scripts may share the names of other kinds
@@ -110,13 +110,13 @@ class Edit:
         given = {key: value for key, value in row.items() if value is not None}
         return self._gateway.settings.completed_row(kind.table, given)
 
-    def add(self, kind: RowKind[_Named], row: Row) -> "Edit":
+    def add(self, kind: RowKind[_Named], row: Row) -> Edit:
         if self._path.exists():  # saving creates it otherwise
             kind.require_free(self._gateway.settings, row["name"])
             self.note_shared_name(kind, row["name"])
         return self.add_rows({kind.table: [row]})
 
-    def change(self, kind: RowKind[_Named], name: str, keys: Row) -> "Edit":
+    def change(self, kind: RowKind[_Named], name: str, keys: Row) -> Edit:
         """None removes a key, and the key ``name`` renames the row."""
         self.stored(kind, name)
         if keys.get("name", name) != name:
@@ -124,7 +124,7 @@ class Edit:
             self.note_shared_name(kind, keys["name"])
         return self.change_rows(kind.table, lambda row: row.get("name") == name, keys)
 
-    def change_each(self, kind: RowKind[_Named], keys: Mapping[str, Row]) -> "Edit":
+    def change_each(self, kind: RowKind[_Named], keys: Mapping[str, Row]) -> Edit:
         """Give stored rows their own keys, by their names. One pass is far quicker than a ``change`` of each."""
         self.text = with_keys(self._path, self.text, kind.table, lambda row: keys.get(row.get("name", ""), {}))
         return self
@@ -134,21 +134,21 @@ class Edit:
         if kind in destinations and any(other.find(self._gateway.settings, name) for other in destinations):
             self._warnings.append(f"another destination is also called {name}, so the two are hard to tell apart")
 
-    def remove(self, kind: RowKind[_Named], name: str) -> "Edit":
+    def remove(self, kind: RowKind[_Named], name: str) -> Edit:
         self.stored(kind, name)
         return self.remove_rows({kind.table: lambda row: row.get("name") == name})
 
     # These three also serve rows without a name, such as a collector's [[client_type]].
 
-    def add_rows(self, rows: Mapping[str, list[Row]]) -> "Edit":
+    def add_rows(self, rows: Mapping[str, list[Row]]) -> Edit:
         self.text = with_rows(self._path, self.text, rows)
         return self
 
-    def change_rows(self, table: str, picked: Callable[[Row], bool], keys: Row) -> "Edit":
+    def change_rows(self, table: str, picked: Callable[[Row], bool], keys: Row) -> Edit:
         self.text = with_keys(self._path, self.text, table, lambda row: keys if picked(row) else {})
         return self
 
-    def remove_rows(self, tables: Mapping[str, Callable[[Row], bool]]) -> "Edit":
+    def remove_rows(self, tables: Mapping[str, Callable[[Row], bool]]) -> Edit:
         self.text = without_rows(self._path, self.text, tables)
         return self
 

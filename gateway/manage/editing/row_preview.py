@@ -89,7 +89,7 @@ def _within(filters: set[str], messages: list[StoredMessage]) -> list[StoredMess
 
 
 def _described(
-    comparison: "_Comparison", changed: ChangedSources, known: list[OwnedTopic], examples: list[Example]
+    comparison: _Comparison, changed: ChangedSources, known: list[OwnedTopic], examples: list[Example]
 ) -> RowPreview:
     """Return the rows of each machine, with the sentences and notes about them."""
     found = RowPreview([], {}, [], [])

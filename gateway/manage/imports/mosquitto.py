@@ -317,7 +317,7 @@ class Conversion:
             path = beside  # a container's config and data folders
         try:
             content = mosquitto_db.parse(path.read_bytes()).summary()
-        except (FileNotFoundError, NotADirectoryError, ValueError):
+        except FileNotFoundError, NotADirectoryError, ValueError:
             self.remark(line, f"there is no {path}: if mosquitto is running, stop it and import again")
             self.result.missing_database = str(path)
             return

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from gateway.broker.machines.sources import common
 from gateway.broker_access import history_flush
@@ -25,9 +25,9 @@ from gateway.manage.live_values.value_labels import SourceLabels
 from gateway.manage.machines.topic_selection import topic_selection
 from gateway.mqtt.packets import Publish
 from sparkplug.topic import CERTIFICATES
-
-if TYPE_CHECKING:  # it is imported at its first use, since protobuf takes several megabytes
-    from gateway.manage.live_values.last_values import LastValues
+lazy from gateway.manage.live_values.last_values import (
+    LastValues,  # it is imported at its first use, since protobuf takes several megabytes
+)
 
 _FLUSH_S: Final = 1.0
 _RETAINED_S: Final = 0.1  # for the retained messages and births to arrive
@@ -44,7 +44,7 @@ class Watch:
         client: Monitor | None,
         filter: str,
         is_of_source: Callable[[str], bool],
-        values: "LastValues",
+        values: LastValues,
         labels: SourceLabels | None = None,
         only_sent: bool = False,
         machines: int = 1,
@@ -153,8 +153,6 @@ def watching(
     gateway: Gateway, filter: str, is_of_source: Callable[[str], bool], search: str, series: list[str] | None = None
 ) -> Iterator[Watch]:
     """Follow the values as destinations get them."""
-    from gateway.manage.live_values.last_values import LastValues
-
     revisions = stored_revisions(gateway.data_dir, gateway.settings, gateway.warn)
     values = LastValues(revisions.settings.source_options, revisions.as_stored(), search=search, is_whole=bool(search))
     # Without retain_as_published, the flag marks a stored message.
@@ -169,8 +167,6 @@ def last_known(
 
     The search goes further if the filters are those of several ``machines``.
     """
-    from gateway.manage.live_values.last_values import LastValues
-
     values = LastValues(sources, values_max=most, is_whole=True)
     filter = filters[0] if len(filters) == 1 else common(filters)
     with contextlib.ExitStack() as stack:

@@ -159,7 +159,7 @@ class _Look(NamedTuple):
     counts: dict[Field, CountReading]
     searched_at: float  # monotonic seconds of the search of the history that vouches for these counts
 
-    def continues(self, earlier: "_Look") -> bool:
+    def continues(self, earlier: _Look) -> bool:
         """Tell whether the same machines have the same counters, of which none has fallen since a recent search."""
         has_same_counters = earlier.machines == self.machines and self.counts.keys() <= earlier.counts.keys()
         if not has_same_counters or self.searched_at - earlier.searched_at > SEARCH_AGAIN_S:

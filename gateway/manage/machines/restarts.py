@@ -24,6 +24,7 @@ from gateway.common.settings.table import Settings
 from gateway.common.util.times import utc_ms
 from gateway.manage.gateway import Gateway
 from gateway.values.model import BAD
+lazy from gateway.manage.editing.recording import read_records
 
 DAY_MS: Final = 86_400_000
 YOUNG_MS: Final = 600_000
@@ -167,8 +168,6 @@ class CountHistory:
         plc: InputRow | None = self._inputs.get(field.topic)
         if plc is None:
             return 0
-        from gateway.manage.editing.recording import read_records  # a status loads nothing that edits without a need
-
         path = ["input", plc.name, "tags", field.address]
         for record in read_records(self._gateway):
             if any(one["path"][:TAG] == path and one.get("effect") for one in record["differences"]):

@@ -17,6 +17,8 @@ from gateway.common.status.appliance import RestoreStatus
 from gateway.manage.delivery import queued
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Download, chunks_of, operation
+lazy from gateway.appliance import backups  # these need Linux
+lazy from gateway.broker.store.space import DOWNLOAD_PREFIX
 
 BACKUP_BYTES_MAX: Final = 1 << 40  # the free disk space is the usual limit
 _creating: Final = threading.Lock()
@@ -28,9 +30,6 @@ def download(gateway: Gateway, history: bool = False) -> Download:
 
     `history` includes the delivered messages that are kept for a resend.
     """
-    from gateway.appliance import backups  # these need Linux
-    from gateway.broker.store.space import DOWNLOAD_PREFIX
-
     if not _creating.acquire(blocking=False):
         raise RefusedError("another backup is being created: try again when it has finished")
     try:

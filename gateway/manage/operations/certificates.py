@@ -24,6 +24,7 @@ from gateway.common.util.pem import PemError
 from gateway.manage.editing.settings_edit import UPLOADS, files_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
+lazy from gateway.manage.machines.source_lookup import renamed_to
 
 UPLOAD_BYTES_MAX: Final = 1 << 20
 FILES_MAX: Final = 200
@@ -210,8 +211,6 @@ def _login_of(gateway: Gateway, name: str) -> str:
     """Return the name in the certificate of a source that was renamed, or else ``name``."""
     if gateway.ca_folder or any(issued.name == name for issued in _authority(gateway).issued()):
         return name
-    from gateway.manage.machines.source_lookup import renamed_to  # few commands need the report's modules
-
     source = renamed_to(gateway, name)
     if source is None:
         return name

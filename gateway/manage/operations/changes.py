@@ -89,7 +89,7 @@ def _resends_of_own_rows(gateway: Gateway, record: Record, earlier_sources: list
     reread = list(dict.fromkeys(owners.get(own, own) for own in filters))
     try:
         queues = sources.queues_taking(gateway, gateway.settings, filters)
-    except (NoBrokerError, RefusedError):
+    except NoBrokerError, RefusedError:
         return []
     since = f"{utc_text(record['time_ms'])[:19]}Z"
     databases = dict.fromkeys(filter(None, map(output_name, queues)))
@@ -163,7 +163,7 @@ def _offer_resends(gateway: Gateway, record: Record) -> None:
         return
     try:
         gaps = open_gaps(gateway, read_stored(gateway))
-    except (NoBrokerError, RefusedError):
+    except NoBrokerError, RefusedError:
         gaps = []
     for name in names:
         own = [gap for gap in gaps if gap["destination"] == output_id(name) and gap["cause"] != MISDATED]

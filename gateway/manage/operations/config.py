@@ -21,6 +21,7 @@ from gateway.manage.editing.settings_edit import Saved, save
 from gateway.manage.editing.tls_check import Expiry, TlsCheck
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+lazy from gateway.manage.operations import changes
 
 
 class Checked(TypedDict):
@@ -106,8 +107,6 @@ def rollback(gateway: Gateway, to: str = "", dry_run: bool = False, discard: boo
     Without `to`, it takes back the last change, also one that no version precedes, such as a rename or an edit by hand.
     An invalid file returns to its last valid text.
     """
-    from gateway.manage.operations import changes  # most commands of this module do not need it
-
     path = gateway.settings_file
     is_invalid = bool(gateway.settings_error())
     if is_invalid and not to and (text := _last_valid_text(gateway)) is not None:

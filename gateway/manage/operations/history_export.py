@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gateway.broker.core.model.history_coverage import HistoryHole
 from gateway.broker.core.model.message import Message
@@ -36,9 +36,9 @@ from gateway.manage.operation import Download, operation
 from gateway.manage.operations.queues import in_chunks, json_line
 from gateway.manage.spreadsheet import size_check
 from gateway.manage.wording import history_text
-
-if TYPE_CHECKING:
-    from gateway.manage.delivery.period_values import PeriodValues
+lazy from gateway.connectors.collect.csv_rows import lines_of, with_gateway
+lazy from gateway.connectors.collect.value_table import Entry
+lazy from gateway.manage.delivery.period_values import PeriodValues
 
 _NOTE: Final = re.compile(rb'(the history has a hole from [^"\r\n]*?)[",}\r]*$', re.MULTILINE)
 
@@ -114,9 +114,7 @@ def selection_of(gateway: Gateway, since: str, until: str, topic: str, source: s
     return Selection(first, last, topic_selection(gateway, topic, source), by_own_time=True)
 
 
-def _values_in(selection: Selection, rules_of: RulesOf) -> "PeriodValues":
-    from gateway.manage.delivery.period_values import PeriodValues  # it loads the Sparkplug decoder
-
+def _values_in(selection: Selection, rules_of: RulesOf) -> PeriodValues:
     return PeriodValues(selection.since, selection.until, rules_of)
 
 
@@ -143,7 +141,7 @@ def _write_waiting(gateway: Gateway, first: int, last: int) -> bool:
         gateway.warn(warning)
     try:
         history = gateway.ask(commands.history)
-    except (NoBrokerError, RefusedError):
+    except NoBrokerError, RefusedError:
         return False
     if stopped_by := history["stopped_by"]:
         gateway.warn(f"the history has stopped, because {CAUSES.get(stopped_by, stopped_by)}")
@@ -181,9 +179,6 @@ def _waiting(stored: StoredMessage) -> Waiting:
 
 def _csv_notes(reading: Reading, names_gateways: bool, time_text: TimeText) -> Iterator[bytes]:
     """End a table with a row for each missing part, since a browser shows no warning with a download."""
-    from gateway.connectors.collect.csv_rows import lines_of, with_gateway
-    from gateway.connectors.collect.value_table import Entry
-
     for hole in reading.missing() if reading.manifest.is_on else reading.unread():
         lines = lines_of(Entry("", b"", hole.first), [{"note": _text_of(hole, time_text)}], time_text)
         yield from with_gateway(lines, "") if names_gateways else lines

@@ -18,6 +18,7 @@ from gateway.manage.operations import history_export
 from gateway.manage.spreadsheet.convert import workbook_of
 from gateway.manage.spreadsheet.pivot import TooLargeError
 from gateway.manage.spreadsheet.sheets import MachineFilter
+lazy from gateway.broker.store.space import DOWNLOAD_PREFIX  # it needs Linux
 
 
 class WorkbookCheck(TypedDict):
@@ -40,8 +41,6 @@ def export(
     `zone` is the zone of its times, such as Europe/Berlin or UTC+01:00. The default is the gateway's zone.
     `by_machine` gives each machine a sheet, under its label or name. `refuse_empty` is as for that export.
     """
-    from gateway.broker.store.space import DOWNLOAD_PREFIX  # it needs Linux
-
     with reraised(ValueError, as_=UsageError):
         zone_named(zone or "UTC")
     if refusal := check.function(gateway, since, until, topic, source)["refusal"]:

@@ -33,6 +33,8 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.imports import archive
 from gateway.manage.imports.archive import DATABASE
 from gateway.manage.operation import operation
+lazy from gateway.broker.imports.mosquitto_state import sessions_of  # these load the core
+lazy from gateway.broker.server.state_import import require_room
 
 _LISTENERS: Final = (*MQTT_KEYS, "listeners.unix", "listeners.anonymous", "allow_anonymous")
 _CLIENT_TLS: Final = ("tls.client_ca", "tls.crl", "tls.certificate_user", "tls.optional_client_certificate")
@@ -191,9 +193,6 @@ def _harmless_tls_listeners(old: Settings, values: Mapping[str, Any]) -> list[st
 
 def _check_database(gateway: Gateway, new: Settings, data: bytes, spare: int) -> str:
     """Refuse a database that the next start would refuse or ignore, and otherwise describe its content."""
-    from gateway.broker.imports.mosquitto_state import sessions_of  # these load the core
-    from gateway.broker.server.state_import import require_room
-
     try:
         if gateway.ask(commands.has_import):
             raise ImportFileError("this gateway has already imported a database, and can do so only once")

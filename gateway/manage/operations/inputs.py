@@ -31,6 +31,7 @@ from gateway.manage.operation import operation
 from gateway.manage.tag_import.advice import without_options
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags, list_tags
+lazy from gateway.common.auth import opcua_identity  # cryptography takes several megabytes
 
 BYTES_MAX: Final = 8 << 20  # of a request with tags
 
@@ -249,8 +250,6 @@ def import_(
 @operation("GET", "/inputs/certificate", READ_ONLY)
 def certificate(gateway: Gateway) -> Certificate:
     """Return the certificate that OPC UA servers must trust."""
-    from gateway.common.auth import opcua_identity  # cryptography takes several megabytes
-
     try:
         own = opcua_identity.load(gateway.data_dir)
     except (OSError, ValueError) as error:

@@ -20,6 +20,7 @@ from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
 from gateway.manage.operations.sessions import session_named
+lazy from gateway.manage.delivery.queue_csv import csv_lines, json_lines, table_for_queue, with_births
 
 EDIT_TIMEOUT_S: Final = 600
 _POLL_S: Final = 0.05
@@ -44,7 +45,7 @@ def export(
         options = VALUES.parse(json.loads(values))
     except RowError as error:
         raise UsageError(str(error.inside("values"))) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise UsageError(f"values: expected {VALUES.allowed}, as JSON") from None
     session_id = session_named(gateway, client_id)
     messages = islice(_messages(gateway, session_id), count)
@@ -52,8 +53,6 @@ def export(
         raise UsageError(f"format {format}: expected jsonl or csv")
     if format == "csv" or options is not None:
         # imported late, since it loads the Sparkplug decoder
-        from gateway.manage.delivery.queue_csv import csv_lines, json_lines, table_for_queue, with_births
-
         database = gateway.data_dir / "forebay.db"
         table = table_for_queue(gateway, session_id, options)
         named = with_births(messages, database)

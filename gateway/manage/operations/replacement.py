@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypedDict, final
+from typing import Any, Final, TypedDict, final
 
 from gateway.broker.machines.records import MachineRecord
 from gateway.broker.machines.sources import node_of, topics_text
@@ -51,10 +51,17 @@ from gateway.manage.machines.source_lookup import (
 from gateway.manage.operation import operation
 from gateway.manage.operations import source_changes, sources
 from gateway.manage.wording.history_text import resend_command, resend_offer
-
-if TYPE_CHECKING:
-    from gateway.manage.machines.counters import Number
-    from gateway.manage.machines.restarts import Restart
+lazy from gateway.manage.machines.counters import (
+    Number,
+    before_restart,
+    first_counts,
+    last_numbers,  # it loads the Sparkplug decoder
+    offset_rows,
+    restarts_of,  # it loads the Sparkplug decoder
+)
+lazy from gateway.manage.machines.plc_swap import PlcSwap, added_at, keys_of_device  # it loads the Sparkplug decoder
+lazy from gateway.manage.machines.restarts import Restart
+lazy from gateway.manage.machines.stopped_fields import renamed_since  # it loads the Sparkplug decoder
 
 COUNTERS_MAX: Final = 20  # that are offered
 _COUNT_IS_OPEN: Final = (
@@ -118,7 +125,7 @@ def outlook(gateway: Gateway, name: str) -> Outlook:
     }
 
 
-def _with_former_counts(gateway: Gateway, rule: SourceRule | None, numbers: "list[Number]") -> "list[Number]":
+def _with_former_counts(gateway: Gateway, rule: SourceRule | None, numbers: list[Number]) -> list[Number]:
     """While a new device's count is below that of the former device, the former count is the one to go on from."""
     formers = _last_numbers(gateway, [part for part in rule.also if part.is_former] if rule else [])
     counts = {number.key: number for number in numbers}
@@ -201,7 +208,7 @@ def replace(
     return replaced | {"series": machine.parts[0].stored_head}
 
 
-def _continue_on_same_topics(gateway: Gateway, machine: "_Machine", names: list[str], replaced: Replaced) -> list[str]:
+def _continue_on_same_topics(gateway: Gateway, machine: _Machine, names: list[str], replaced: Replaced) -> list[str]:
     """Continue the counts that have begun again on the present topics, and return the other names."""
     present = [part for part in machine.parts if not part.is_former]
     numbers = _last_numbers(gateway, present, names)
@@ -226,7 +233,7 @@ def _continue_on_same_topics(gateway: Gateway, machine: "_Machine", names: list[
     return left
 
 
-def _continue_on_new_topics(gateway: Gateway, machine: "_Machine", names: list[str], replaced: Replaced) -> None:
+def _continue_on_new_topics(gateway: Gateway, machine: _Machine, names: list[str], replaced: Replaced) -> None:
     if names and machine.has_new_device():
         parts = [*machine.parts, *swaps.implied_formers(machine.parts, read_records(gateway))]
         machine.parts = [part.set_apart() if part.is_former else part for part in parts]
@@ -243,7 +250,7 @@ def _continue_on_new_topics(gateway: Gateway, machine: "_Machine", names: list[s
         _note_earlier_counts(gateway, machine, replaced)
 
 
-def _no_restart(name: str, counter: str, asked: "list[Number]") -> UsageError:
+def _no_restart(name: str, counter: str, asked: list[Number]) -> UsageError:
     text = "{name}: it has sent no number with the name {counter}"
     if any(number.is_one_of([counter]) for number in asked):
         text = (
@@ -252,18 +259,14 @@ def _no_restart(name: str, counter: str, asked: "list[Number]") -> UsageError:
     return UsageError(message("not_found", text, about="counters", name=name, counter=counter))
 
 
-def _restarts_among(gateway: Gateway, parts: list[Part], numbers: "list[Number]") -> "list[Restart]":
-    from gateway.manage.machines.counters import restarts_of  # it loads the Sparkplug decoder
-
+def _restarts_among(gateway: Gateway, parts: list[Part], numbers: list[Number]) -> list[Restart]:
     return restarts_of(gateway, parts, numbers)
 
 
-def _offered(gateway: Gateway, numbers: "list[Number]", restarts: "list[Restart]") -> list[Counter]:
+def _offered(gateway: Gateway, numbers: list[Number], restarts: list[Restart]) -> list[Counter]:
     """Return the counters that have begun again, with their former counts. Before a swap, return all counters."""
     if not restarts:
         return [_counter(number) for number in _counters_among(numbers)][:COUNTERS_MAX]
-    from gateway.manage.machines.counters import before_restart
-
     pairs = ((number, restart) for number in numbers for restart in restarts if number.field == restart.field)
     return [_counter(before_restart(gateway.settings, *pair)) for pair in pairs][:COUNTERS_MAX]
 
@@ -272,8 +275,8 @@ def _note_restarts(
     gateway: Gateway,
     name: str,
     filters: list[str],
-    numbers: "list[Number]",
-    restarts: "list[Restart]",
+    numbers: list[Number],
+    restarts: list[Restart],
     replaced: Replaced,
 ) -> None:
     """Tell from where the counts go on, and offer to correct the rows since the swap."""
@@ -468,13 +471,11 @@ def _seen(gateway: Gateway) -> dict[str, Seen]:
         return {}
 
 
-def _last_numbers(gateway: Gateway, parts: list[Part], counters: Sequence[str] = ()) -> "list[Number]":
-    from gateway.manage.machines.counters import last_numbers  # it loads the Sparkplug decoder
-
+def _last_numbers(gateway: Gateway, parts: list[Part], counters: Sequence[str] = ()) -> list[Number]:
     return last_numbers(gateway, parts, counters) if parts else []
 
 
-def _counters_among(numbers: "list[Number]") -> "list[Number]":
+def _counters_among(numbers: list[Number]) -> list[Number]:
     """Beside a value that is named like a counter, a value that merely rises is probably a measurement."""
     counters = [number for number in numbers if number.is_counter]
     return [number for number in counters if number.is_named_like_counter] or counters
@@ -488,14 +489,12 @@ def counter_offer(counter: Counter) -> str:
     )
 
 
-def _counter(number: "Number") -> Counter:
+def _counter(number: Number) -> Counter:
     return {"name": number.name, "topic": number.topic, "last": number.last_text, "unit": number.unit}
 
 
 def _continue_counts(gateway: Gateway, machine: _Machine, names: list[str]) -> list[Counter]:
     """Give the new device an offset for each of these names. Return the other counters that may need one."""
-    from gateway.manage.machines.counters import first_counts, offset_rows
-
     numbers = _last_numbers(gateway, [part for part in machine.parts if part.is_former], names)
     asked = [number for number in numbers if number.is_one_of(names)]
     firsts = first_counts(gateway, [part for part in machine.parts if not part.is_former], asked)
@@ -551,8 +550,6 @@ def _took_over_at(gateway: Gateway, old: list[Part], new: list[Part]) -> str:
 
 def _note_earlier_fields(gateway: Gateway, machine: _Machine, fields: dict[str, str], replaced: Replaced) -> None:
     """Tell of the values that the device has sent under the new names already."""
-    from gateway.manage.machines.stopped_fields import renamed_since  # it loads the Sparkplug decoder
-
     former = {*fields, *(tag.address for tag in machine.tags if tag.name in fields)}
     filters = [part.filter for part in machine.parts if not part.is_set_apart]
     with contextlib.suppress(NoBrokerError, RefusedError):  # it has never run, or has no readable records
@@ -595,8 +592,6 @@ def _replace_plc(
     gateway: Gateway, source: SourceSummary, address: str, successor: SourceSummary | None, names: list[str]
 ) -> Replaced:
     """Its series are named by its topic and its tags, which stay."""
-    from gateway.manage.machines.plc_swap import PlcSwap, added_at, keys_of_device  # it loads the Sparkplug decoder
-
     edit, plc = Edit(gateway), INPUTS.named(gateway.settings, source["input"] or "")
     merged = INPUTS.named(gateway.settings, successor["input"] or "") if successor else None
     keys: dict[str, Any] = {"address": plc.address.completed(address)} if address else {}

@@ -58,6 +58,10 @@ from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.operation import operation
 from gateway.manage.operations.history_export import parse_period
 from gateway.manage.operations.report import close_gaps
+lazy from gateway.broker_access.stored_revisions import stored_revisions  # it loads the store
+lazy from gateway.manage.delivery.reread_preview import differences  # it loads the Sparkplug decoder
+lazy from gateway.manage.machines.count_periods import count_periods  # it loads the Sparkplug decoder
+lazy from gateway.manage.machines.takeovers import takeovers  # it loads the store
 
 _POLL_S: Final = 0.05
 _RESTART_S: Final = 180.0  # how long the broker may be away before the caller stops waiting
@@ -95,8 +99,6 @@ def preview(
     `overwritten`, those whose old rows are `left`, and those that are `added`, as found in some of its messages.
     The readings in `doubled` would be in the database twice.
     """
-    from gateway.manage.delivery.reread_preview import differences  # it loads the Sparkplug decoder
-
     first, last = parse_period(since, until)
     receiver = gateway.ask(commands.resend_receiver, destination=destination)
     sources = _declared_names(gateway, reread or [])
@@ -106,14 +108,10 @@ def preview(
 
 
 def _takeovers(gateway: Gateway, sources: list[str], since: int) -> dict[str, tuple[int, int]]:
-    from gateway.manage.machines.takeovers import takeovers  # it loads the store
-
     return dict(takeovers(gateway, sources, since))
 
 
 def _count_periods(gateway: Gateway, sources: list[str]) -> list[CountPeriod]:
-    from gateway.manage.machines.count_periods import count_periods  # it loads the Sparkplug decoder
-
     return count_periods(gateway, sources)
 
 
@@ -137,8 +135,6 @@ def _declared_names(gateway: Gateway, names: list[str]) -> list[str]:
 
 def _is_given_up(gateway: Gateway, filter: str) -> bool:
     """Tell whether a filter has lost its table, as by the undo of a replacement."""
-    from gateway.broker_access.stored_revisions import stored_revisions  # it loads the store
-
     return bool(stored_revisions(gateway.data_dir, gateway.settings, gateway.warn).given_up([filter]))
 
 

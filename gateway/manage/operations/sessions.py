@@ -11,6 +11,9 @@ from gateway.common.settings.table import SettingsError, load
 from gateway.common.status.sessions import AbandonedRow, SessionRow
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
+lazy from gateway.broker.store.admin.queue_reader import QueueError, queue_names
+lazy from gateway.manage.machines.source_lookup import look_up
+lazy from gateway.manage.operations.report import await_commit
 
 
 class Pruned(TypedDict):
@@ -66,8 +69,6 @@ def reassign(gateway: Gateway, client_id: str, user: str) -> Any:
 @operation("POST", "/session/ignore", OPERATOR)
 def ignore(gateway: Gateway, client_id: str, ignored: bool = True) -> bool:
     """Take an undeclared session out of the report's verdict and of health, also for the past; or put it back."""
-    from gateway.manage.operations.report import await_commit  # few commands need the report
-
     await_commit(gateway, gateway.ask(commands.ignore, client_id=session_named(gateway, client_id), ignored=ignored))
     return ignored
 
@@ -93,8 +94,6 @@ def session_named(gateway: Gateway, name: str) -> str:
             row["client_id"] for row in rows if row["persistent"] and row.get("user") in (rule.name, None, "")
         ]
     except NoBrokerError:
-        from gateway.broker.store.admin.queue_reader import QueueError, queue_names  # few commands need the store
-
         try:
             names = candidates = queue_names(gateway.data_dir / "forebay.db")
         except QueueError:
@@ -118,8 +117,6 @@ def _session_of_source(gateway: Gateway, name: str) -> str:
     except NoBrokerError:
         return name
     except RefusedError:
-        from gateway.manage.machines.source_lookup import look_up  # few commands need the report's modules
-
         source = look_up(gateway, name)
         if source is not None and len(source["clients"]) == 1:
             return source["clients"][0]["client_id"]

@@ -34,6 +34,8 @@ from gateway.mqtt.encode import encode_publish
 from gateway.mqtt.packets import V5, Ack, Publish
 from gateway.values.recent import MESSAGES_MAX, Message, Recent
 from sparkplug.topic import CERTIFICATES
+lazy from gateway.connectors.collect.value_table import Entry, ValueTable  # protobuf takes several megabytes
+lazy from gateway.manage.live_values.outgoing import outgoing
 
 TOPICS_MAX: Final = 500
 PREVIEW_BYTES: Final = 1024
@@ -41,7 +43,7 @@ OUTGOING_BYTES: Final = 4096
 _FORMS: Final = (OFF, PROPERTY, PAYLOAD, JSON_VALUES, LINE_VALUES)
 _FURTHER_S: Final = 1.2  # to wait for more messages of a sample's topic; many devices send one a second
 _TOPIC_BYTES_MAX: Final = 65_535
-_watches: Final[Held["Monitor"]] = Held("topic browser", 16, 15.0)
+_watches: Final[Held[Monitor]] = Held("topic browser", 16, 15.0)
 
 
 class TopicRow(TypedDict):
@@ -133,9 +135,6 @@ def sample(
     `outgoing` is the payload that a destination gets in this `form`: off, property, payload, json values or line
     values. It is null for Sparkplug as values.
     """
-    from gateway.connectors.collect.value_table import Entry, ValueTable  # protobuf takes several megabytes
-    from gateway.manage.live_values.outgoing import outgoing
-
     if form not in _FORMS or timestamp_format not in (UNIX_MS, ISO8601):
         raise UsageError(f"expected a form of {', '.join(_FORMS)}, and a timestamp_format of {UNIX_MS} or {ISO8601}")
     try:
@@ -190,7 +189,7 @@ def _next_message(gateway: Gateway, filters: list[str], seconds: float, recent: 
     return None
 
 
-def _add_further(monitor: "Monitor", topic: str, seconds: float, recent: Recent) -> None:
+def _add_further(monitor: Monitor, topic: str, seconds: float, recent: Recent) -> None:
     with suppress(RefusedError):  # the first message is enough for a preview
         for packet in monitor.packets(seconds):
             if isinstance(packet, Publish) and packet.topic == topic.encode():

@@ -2,7 +2,6 @@
 
 import dataclasses
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from gateway.broker.report.summary import summarize
 from gateway.broker_access.stored_revisions import stored_revisions
@@ -23,9 +22,7 @@ from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.operation import Download, operation
 from gateway.manage.operations.history_export import parse_period
 from gateway.manage.operations.queues import in_chunks
-
-if TYPE_CHECKING:
-    from gateway.manage.trend.query import Query
+lazy from gateway.manage.trend.query import Query
 
 
 @operation("GET", "/history/trend", OPERATOR, slow=True, for_viewers=True)
@@ -49,9 +46,7 @@ def table(
     return Download("values.csv", in_chunks(query.csv_lines(times_in(zone))))
 
 
-def _query(gateway: Gateway, source: str, series: str, tag: str, since: str, until: str) -> "Query":
-    from gateway.manage.trend.query import Query  # it loads the Sparkplug decoder
-
+def _query(gateway: Gateway, source: str, series: str, tag: str, since: str, until: str) -> Query:
     topics = topic_selection(gateway, "#") if series else _topics_with_series(gateway, source)
     first, last = parse_period(since, until)
     absences = _absences(gateway, series or source, first, last) if tag else []
@@ -109,7 +104,7 @@ def _downtimes(gateway: Gateway, first: int, last: int) -> list[tuple[int, int]]
 def _interruptions(gateway: Gateway, cause: str, first: int, last: int, source: str = "") -> list[tuple[int, int]]:
     try:
         stored = read_stored(gateway)
-    except (NoBrokerError, RefusedError):  # there are no readable records
+    except NoBrokerError, RefusedError:  # there are no readable records
         return []
     query = dataclasses.replace(query_of(gateway, stored, source=source), first=first, last=last, clip=False)
     return [

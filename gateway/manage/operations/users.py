@@ -23,6 +23,8 @@ from gateway.manage.access.endpoint import endpoint
 from gateway.manage.access.first_password import warning_of_lockout
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+lazy from gateway.manage.machines.source_lookup import machines_on_login, read_facts, renamed_to, require_no_plc
+lazy from gateway.manage.operations import certificates
 
 _NAMED_MAX: Final = 3
 _TOKENS_NAMED_MAX: Final = 20
@@ -108,26 +110,20 @@ def add(
 
 def _require_no_plc(gateway: Gateway, name: str) -> None:
     if gateway.settings.input:
-        from gateway.manage.machines.source_lookup import require_no_plc  # few commands need the report's modules
-
         require_no_plc(gateway, name)
 
 
 @operation("GET", "/users/machines", ADMIN)
 def machines(gateway: Gateway, name: str) -> list[str]:
     """Name the machines that share a device's login, and that its removal would cut off."""
-    from gateway.manage.machines.source_lookup import machines_on_login  # few commands need the report's modules
-
     try:
         return machines_on_login(gateway, _login_of(gateway, name))
-    except (NoAnswerError, RefusedError):  # that must not keep anybody from removing a user
+    except NoAnswerError, RefusedError:  # that must not keep anybody from removing a user
         return []
 
 
 def _tell_of_claimed_topics(gateway: Gateway, login: str) -> None:
     """Warn if other logins publish on topics that a new device owns by its name."""
-    from gateway.manage.machines.source_lookup import read_facts  # the other operations on users do not need it
-
     with suppress(NoAnswerError, RefusedError):  # the user is added in any case
         senders = [
             key
@@ -259,8 +255,6 @@ def _login_of(gateway: Gateway, name: str) -> str:
     settings = gateway.settings
     if not name or name in Passwords(settings.passwords).names() or name in Access(settings.access_file).roles:
         return name
-    from gateway.manage.machines.source_lookup import renamed_to  # few commands need the report's modules
-
     source = renamed_to(gateway, name)
     if source is None or source["input"]:
         return name
@@ -316,8 +310,6 @@ def _keep_an_admin(gateway: Gateway, access: Access, leaving: set[str]) -> None:
 
 
 def _revoke_credentials(gateway: Gateway, user: str) -> None:
-    from gateway.manage.operations import certificates  # few commands need cryptography
-
     if certificates.count_valid(gateway, user):
         certificates.revoke.function(gateway, user)
     if names := Tokens(gateway.data_dir / TOKENS).revoke_all_of(user):

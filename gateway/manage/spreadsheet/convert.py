@@ -55,7 +55,7 @@ def workbook_of(
     return Workbook(file, int(last_line))
 
 
-def _feed(writer: "subprocess.Popen[bytes]", chunks: Iterable[bytes]) -> None:
+def _feed(writer: subprocess.Popen[bytes], chunks: Iterable[bytes]) -> None:
     """The writer stops reading as soon as the values exceed a limit, and then says why."""
     assert writer.stdin is not None
     for chunk in chunks:

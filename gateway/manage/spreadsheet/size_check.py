@@ -22,7 +22,7 @@ class _Kind:
     values_per_byte: float = 0
 
 
-def require_room(messages: Iterable[tuple[bytes, int, T]], count_values: Callable[[T], int]) -> None:
+def require_room[T](messages: Iterable[tuple[bytes, int, T]], count_values: Callable[[T], int]) -> None:
     """``messages`` has the topic and the size of each. Raises TooLargeError as soon as there are too many values."""
     kinds: dict[tuple[bytes, int], _Kind] = {}
     values = rows = 0.0

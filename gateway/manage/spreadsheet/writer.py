@@ -153,7 +153,7 @@ def _add_full_names(sheet: Any, titles: dict[str, str]) -> None:
 def _local(seconds: float, zone: tzinfo | None) -> datetime:
     try:
         return datetime.fromtimestamp(seconds, UTC).astimezone(zone)
-    except (OverflowError, OSError, ValueError):  # Windows knows no zone near 1970, which a device may state
+    except OverflowError, OSError, ValueError:  # Windows knows no zone near 1970, which a device may state
         return datetime.fromtimestamp(max(0.0, seconds), UTC)
 
 

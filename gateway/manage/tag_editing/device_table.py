@@ -194,14 +194,14 @@ class DeviceTable:
             return None
         return (rebased(source, part.head, part.series) if part.series else None) or source
 
-    def own_key(self, key: str, first: "DeviceTable") -> str:
+    def own_key(self, key: str, first: DeviceTable) -> str:
         """Return this machine's version of a row's key on an identical machine, whose topics differ."""
         like = next((tag for tag in first.tags if tag.topic and key == first.key_of(tag._asdict())), None)
         return (
             key if like is None else self.key_of({"address": like.address, "topic": self.own_topic(like.topic, first)})
         )
 
-    def own_topic(self, topic: str, first: "DeviceTable") -> str:
+    def own_topic(self, topic: str, first: DeviceTable) -> str:
         """Likewise for a topic."""
         if self._parts[0].is_node:
             return topic

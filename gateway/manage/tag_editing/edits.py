@@ -65,7 +65,7 @@ def _loosely(key: str) -> str:
 class EditedTable:
     """``rows`` are the result, which can be saved if there are no ``faults``."""
 
-    def __init__(self, table: MachineTable, first: "EditedTable | None" = None) -> None:
+    def __init__(self, table: MachineTable, first: EditedTable | None = None) -> None:
         self.table = table
         self.faults: list[Fault] = []
         self._first = first

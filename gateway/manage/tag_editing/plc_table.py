@@ -29,6 +29,7 @@ from gateway.manage.tag_import.account import NOTE, Imported
 from gateway.manage.tag_import.advice import ELSEWHERE, names_option, without_options
 from gateway.manage.tag_import.answers import Answers
 from gateway.manage.tag_import.tag_import import import_tags
+lazy from gateway.manage.live_values.last_values import LastValues  # protobuf takes several megabytes
 
 _USUAL_COLUMNS: Final = ("name", "address", "type", "scale", "offset", "unit")
 
@@ -55,8 +56,6 @@ class PlcTable:
         return cells.get("name", "")
 
     def last_values(self, positions: Sequence[int]) -> list[LastValue | None]:
-        from gateway.manage.live_values.last_values import LastValues  # protobuf takes several megabytes
-
         values = LastValues(is_whole=True)
         if topic_selection(self._gateway, "#")(self._row.topic):
             for message in earlier_messages.from_input(self._gateway, self._row, positions):

@@ -30,7 +30,7 @@ class Answers(NamedTuple):
     match: tuple[str, ...] = ()  # the patterns of the tags to take; see ``Choice``
     stored_tags: str = ""  # the table that the input has so far
 
-    def with_keys(self, keys: Mapping[str, object]) -> "Answers":
+    def with_keys(self, keys: Mapping[str, object]) -> Answers:
         """Add the keys that were given for the input."""
         return self._replace(
             scheme=str(keys.get("address", "")).partition("://")[0].lower(),

@@ -40,7 +40,7 @@ class Shape(NamedTuple):
 
     bits: int
     type: str = ""
-    members: tuple["Member", ...] = ()
+    members: tuple[Member, ...] = ()
     dimensions: tuple[range, ...] = ()
     values: int = 1
     depth: int = 0

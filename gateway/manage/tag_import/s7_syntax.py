@@ -32,7 +32,7 @@ class Declaration(NamedTuple):
     name: str
     bounds: str | None  # of an array
     type: str  # "" for a structure; a user type may be between quotes
-    members: tuple["Declaration", ...]
+    members: tuple[Declaration, ...]
 
 
 class Block(NamedTuple):

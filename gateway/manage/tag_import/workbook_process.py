@@ -12,6 +12,7 @@ import sys
 import zipfile
 from pathlib import Path
 from typing import Any, Final, final
+lazy import resource  # not on Windows
 
 import openpyxl
 from openpyxl.utils import range_boundaries
@@ -168,7 +169,6 @@ def _cell_text(cell: Any) -> str:
 
 def _limit_memory() -> None:
     """Set a hard limit, and end the process before it: Python may spin once its smallest allocations fail."""
-    import resource  # not on Windows
 
     def check(*_: object) -> None:
         data_pages = int(_MEMORY_STATUS.read_bytes().split()[5])

@@ -91,5 +91,5 @@ class RecentReadings:
         self._list_ids = array("I", list_ids) if list_ids else array("I", [UNLISTED]) * self.count
         self.newest = self._times[-1] if self.count else 0
 
-    def _columns(self) -> "list[array[int]]":
+    def _columns(self) -> list[array[int]]:
         return [self._times, self._masks, self._fingerprints, self._ties]

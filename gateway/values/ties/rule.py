@@ -133,7 +133,7 @@ class Arrival:
         """A reading that this gateway has dated is always a new one."""
         return reading.is_dated or self.is_dated_by_sender
 
-    def _needs_search(self, reading: TimedReading, known: "_Known") -> bool:
+    def _needs_search(self, reading: TimedReading, known: _Known) -> bool:
         """Tell whether the reading may meet an earlier one than the last of its series."""
         if known.is_late:
             return True
@@ -145,13 +145,13 @@ class Arrival:
         is_within_replay = known.last < known.top
         return is_within_replay or self.is_retransmitted or reading.is_in_batch
 
-    def _overlaps_earlier_batch(self, reading: TimedReading, known: "_Known") -> bool:
+    def _overlaps_earlier_batch(self, reading: TimedReading, known: _Known) -> bool:
         """Batches may overlap within one time, or a value may have returned. Both look the same."""
         if not reading.is_in_batch or not known.equal_ties:
             return False
         return known.equal_ties[0] <= self._top_of_earlier_messages
 
-    def _unused_tie(self, source: Source, reading: TimedReading, known: "_Known") -> int:
+    def _unused_tie(self, source: Source, reading: TimedReading, known: _Known) -> int:
         """Rules 2 to 4."""
         is_live = False  # so it doubles no row, even if a clock that was set back has used its time before
         if not self._is_cut_by_crash(reading, known):
@@ -170,14 +170,14 @@ class Arrival:
         known.doubtful_below = 0 if is_live else tie + _DOUBTFUL_READINGS
         return tie
 
-    def _is_cut_by_crash(self, reading: TimedReading, known: "_Known") -> bool:
+    def _is_cut_by_crash(self, reading: TimedReading, known: _Known) -> bool:
         """A series that shares times may have used its first time after a crash, with any number of ties."""
         reservations = self._memory.reservations.by_digest
         if not reservations or not self._can_repeat(reading):
             return False
         return any(series.live is NO_VISIT and series.digest in reservations for series in known.series)
 
-    def _is_forgotten(self, source: Source, reading: TimedReading, known: "_Known") -> bool:
+    def _is_forgotten(self, source: Source, reading: TimedReading, known: _Known) -> bool:
         """Tell whether the series may have used a time under which no reading is remembered."""
         if known.is_late:
             return reading.time <= source.known_after
@@ -186,10 +186,10 @@ class Arrival:
             return False
         return reading.time % SECOND_MS == 0 and all(series.live.time % SECOND_MS == 0 for series in known.series)
 
-    def _shares_times(self, known: "_Known") -> bool:
+    def _shares_times(self, known: _Known) -> bool:
         return any(series.digest in self._memory.reservations.by_digest for series in known.series)
 
-    def _spare_tie(self, reading: TimedReading, known: "_Known") -> int:
+    def _spare_tie(self, reading: TimedReading, known: _Known) -> int:
         """A stopped clock counts on after its reserved ties. Any other gets a tie from the message's offset."""
         reserved_top = NONE
         for series in known.series:
@@ -200,7 +200,7 @@ class Arrival:
             return reserved_top + 1
         return SPARE_FIRST + self._offset * _SPARES_PER_MESSAGE % _SPARE_COUNT
 
-    def _reserve(self, reading: TimedReading, known: "_Known") -> None:
+    def _reserve(self, reading: TimedReading, known: _Known) -> None:
         """Save what the series need after a crash. A steady device needs that once, a stopped clock for each block."""
         reservations = self._memory.reservations
         for series in known.series:

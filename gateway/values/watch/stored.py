@@ -39,7 +39,7 @@ def unpack_memory(topic: str, row: bytes) -> Memory | None:
     """Return None if the row is damaged."""
     try:
         return _memory_of(topic, json.loads(row))
-    except (ValueError, TypeError, LookupError, AttributeError):
+    except ValueError, TypeError, LookupError, AttributeError:
         return None
 
 

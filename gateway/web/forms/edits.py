@@ -14,7 +14,7 @@ def began_with(posted: Texts, present: Texts) -> dict[str, str]:
     try:
         was: Any = json.loads(posted.get(WAS, ""))
         return {name: str(was[name]) for name in present}
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return {name: digest(text) for name, text in present.items()}
 
 

@@ -45,14 +45,14 @@ def _moment(text: str, fold: int = 0) -> int:
     try:
         moment = datetime.fromisoformat(text)
         return max(0, round(moment.replace(tzinfo=moment.tzinfo or zone(), fold=fold).timestamp() * 1000))
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise ValueError("a date and a time") from None
 
 
 def _local(time: str) -> str:
     try:
         return f"{local(parse_time(time, utc_ms())):%Y-%m-%dT%H:%M:%S}"
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return ""
 
 

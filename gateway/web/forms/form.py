@@ -179,13 +179,13 @@ class Form:
         return self.listed_on or tab_of(self.path).path
 
     @classmethod
-    def changing(cls, noun: str) -> "partial[Form]":
+    def changing(cls, noun: str) -> partial[Form]:
         """Begin the form that changes a source, a destination or the like."""
         title, done = f"Change the {noun} {{name}}", f"{noun.capitalize()} {{name}} is changed."
         return partial(cls, title=title, button="Save the changes", done=done, edits=True)
 
     @classmethod
-    def removing(cls, noun: str) -> "partial[Form]":
+    def removing(cls, noun: str) -> partial[Form]:
         """Begin the form that removes one."""
         title, done = f"Remove the {noun} {{name}}?", f"{noun.capitalize()} {{name}} is removed."
         return partial(cls, title=title, button=f"Remove the {noun}", done=done, destroys=True)

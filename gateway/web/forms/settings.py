@@ -146,7 +146,7 @@ def meant(name: str, text: str) -> object:
     kind = TABLE[name].kind
     try:
         value = _value(kind, text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise FieldError(PREFIX + name, f"expected {kind.allowed}") from None
     is_bare_duration = isinstance(kind, Duration) and text.strip().replace(".", "", 1).isdecimal()
     return from_toml(kind.show(kind.parse(value))) if is_bare_duration else value  # the review then shows its unit

@@ -192,6 +192,6 @@ def selected(machines: Iterable[Machine], selection: str) -> list[Machine]:
         given = json.loads(selection)
         names, groups = set(given["names"]), set(given["groups"])
         listing = Listing.of(str(given.get("listing", "")))
-    except (KeyError, TypeError, RecursionError):
+    except KeyError, TypeError, RecursionError:
         raise ValueError("not a selection") from None
     return [one for one in machines if one.name in names or (one.source["group"] in groups and listing.shows(one))]

@@ -55,7 +55,7 @@ def clock_of(ms: int) -> str:
     """Format a timestamp, or show the number if it is out of range."""
     try:
         return f"{local(ms):%Y-%m-%d %H:%M:%S} {zone_at(ms)}"
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return str(ms)
 
 

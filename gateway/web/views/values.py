@@ -47,7 +47,7 @@ class NodeValues:
             topic = f"spBv1.0/{self._group}/{type}/{self._edge}" + (f"/{device}" if device else "")
             try:
                 found = self._names.read(topic, base64.b64decode(encoded))
-            except (PayloadError, TopicError, binascii.Error):
+            except PayloadError, TopicError, binascii.Error:
                 self.unreadable += 1
                 continue
             if found is not None:

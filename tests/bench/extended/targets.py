@@ -173,6 +173,6 @@ def verdicts(figures: Figures) -> list[tuple[Target, float]]:
     for target in TARGETS:
         try:
             found.append((target, target.value(figures)))
-        except (KeyError, TypeError, IndexError):
+        except KeyError, TypeError, IndexError:
             continue
     return found

@@ -37,8 +37,8 @@ class File:
 
 @dataclass(eq=False)
 class Folder:
-    synced: "dict[str, File | Folder]" = field(default_factory=dict)
-    current: "dict[str, File | Folder]" = field(default_factory=dict)
+    synced: dict[str, File | Folder] = field(default_factory=dict)
+    current: dict[str, File | Folder] = field(default_factory=dict)
 
 
 @dataclass(eq=False)

@@ -170,7 +170,7 @@ def publish_all(broker: Broker, count: int) -> None:
                     assert packet.type == mqtt.PUBACK and packet["code"] < 0x80, packet
                     acknowledged.add(packet["pid"])
                 return
-        except (WireError, OSError):
+        except WireError, OSError:
             time.sleep(0.1)
     raise AssertionError(f"only {sorted(acknowledged)} of {count} acknowledged")
 

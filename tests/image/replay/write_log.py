@@ -27,7 +27,7 @@ class Write(NamedTuple):
     size: int
     position: int  # of its data
 
-    def blocks(self) -> Iterator["Write"]:
+    def blocks(self) -> Iterator[Write]:
         offset, end = self.offset, self.offset + self.size
         while offset < end:
             size = min(end - offset, BLOCK - offset % BLOCK)

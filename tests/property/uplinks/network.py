@@ -51,7 +51,7 @@ class Route:
 class Side(asyncio.Protocol):
     """One end of a pipe, with the packets that it has received and not passed on."""
 
-    def __init__(self, pipe: "Pipe") -> None:
+    def __init__(self, pipe: Pipe) -> None:
         self.pipe, self.transport, self.buffer = pipe, None, b""
         self.waiting: deque[tuple[float, bytes]] = deque()  # b"" is the end of the connection
         self.arrived = asyncio.Event()

@@ -59,7 +59,7 @@ class Client(Endpoint):
         super().connection_made(transport)
         self.send(mqtt.Connect(4, self.name, self.clean, 0))
 
-    def resume(self, previous: "Client") -> None:
+    def resume(self, previous: Client) -> None:
         """Continue a session: repeat its PUBRELs [MQTT-4.4.0-1], and reuse none of its packet ids [MQTT-2.3.1-2]."""
         self._sent, self._released = previous._sent, previous._released
         for packet_id in self._released:

@@ -59,7 +59,7 @@ class _OutputTask:
                 _opened.set(opened)
                 try:
                     await runner.run(*self._job)
-                except* (BrokerLostError, ClientError):
+                except* BrokerLostError, ClientError:
                     pass
                 except* Exception as group:
                     self._log.defect(self.name, _first_in(group))

@@ -148,7 +148,7 @@ def full(gateway: Gateway) -> None:
 def unanswered(wire: Wire) -> None:
     try:
         packet = wire.wait_for(mqtt.PUBACK, UNANSWERED_S)
-    except (mqtt.WireError, TimeoutError, AssertionError):
+    except mqtt.WireError, TimeoutError, AssertionError:
         return
     assert packet.fields.get("code", 0) >= 0x80, "acknowledged without a disk"
 

@@ -126,7 +126,7 @@ class Machine:
         """Return the first line of a command's output, ignoring its exit status."""
         return self._inside(command, {}).stdout.partition("\n")[0]
 
-    def _inside(self, command: tuple[str, ...], env: dict[str, str]) -> "subprocess.CompletedProcess[str]":
+    def _inside(self, command: tuple[str, ...], env: dict[str, str]) -> subprocess.CompletedProcess[str]:
         spaces = ["--mount", "--pid", "--ipc", "--uts", "--cgroup", "--root", "--wd"]
         named = [f"{name}={value}" for name, value in env.items()]
         line = ["nsenter", "--target", str(self._first()), *spaces, "env", "-i", f"PATH={_PATH}", *named, *command]

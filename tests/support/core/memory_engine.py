@@ -70,7 +70,7 @@ class MemoryEngine:
     async def declare(self, application: str, filters: Sequence[str], earliest: bool) -> None:
         self.calls.append(("declare", application, tuple(filters)))
 
-    async def open(self, application: str, filters: Sequence[str], earliest: bool, fresh: bool) -> "MemoryCursor":
+    async def open(self, application: str, filters: Sequence[str], earliest: bool, fresh: bool) -> MemoryCursor:
         if not self.up:
             raise EngineDown("lost")
         self.calls.append(("open", application, tuple(filters), fresh))

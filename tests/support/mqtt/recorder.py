@@ -20,7 +20,7 @@ Gate = Callable[[str, Packet], bool]
 """(its line in the trace, packet) -> whether it may pass; one that may not ends the connection there and then."""
 
 
-def _abort(writers: "tuple[asyncio.StreamWriter, ...]", _: object) -> None:
+def _abort(writers: tuple[asyncio.StreamWriter, ...], _: object) -> None:
     for writer in writers:
         writer.transport.abort()
 

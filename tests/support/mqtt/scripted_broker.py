@@ -55,7 +55,7 @@ class Peer:
         try:
             while True:
                 await self.packet()
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
 
     def send(self, *packets: str | bytes) -> None:

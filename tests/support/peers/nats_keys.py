@@ -24,7 +24,7 @@ class Key:
         self.public = _text(bytes([kind]) + self._key.public_key().public_bytes_raw())
         self.seed = _text(bytes([_SEED | kind >> 5, (kind & 31) << 3]) + self._key.private_bytes_raw())
 
-    def says(self, of: "Key", what: dict[str, Any]) -> str:
+    def says(self, of: Key, what: dict[str, Any]) -> str:
         """Sign a token for another key."""
         claims = {"jti": of.public, "iat": 1_767_225_600, "iss": self.public, "sub": of.public, "name": "test"}
         claims["nats"] = {"version": 2, **what}

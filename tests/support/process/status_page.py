@@ -57,13 +57,13 @@ class Page:
     def post(self, path: str, headers: Mapping[str, str] | None = None, **form: str) -> Answer:
         return self.ask("POST", path, urllib.parse.urlencode(form), headers)
 
-    def wait(self) -> "Page":
+    def wait(self) -> Page:
         """Wait until the page responds."""
 
         def answers() -> bool:
             try:
                 return self.get("/healthz").status == 200
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
         wait_for(answers, "the status page does not answer")

@@ -12,7 +12,7 @@ T = TypeVar("T")
 Explanation = str | Callable[[], object]
 
 
-def wait_for(condition: Callable[[], T], what: Explanation = "", timeout_s: float = TIMEOUT_S) -> T:
+def wait_for[T](condition: Callable[[], T], what: Explanation = "", timeout_s: float = TIMEOUT_S) -> T:
     """Return the first true result of ``condition``.
 
     Raises TimeoutError with the condition's source and ``what``: a text, or a function that returns one, such as a log.
@@ -28,7 +28,7 @@ def wait_for(condition: Callable[[], T], what: Explanation = "", timeout_s: floa
     return result
 
 
-async def until(condition: Callable[[], T], what: Explanation = "", timeout_s: float = TIMEOUT_S) -> T:
+async def until[T](condition: Callable[[], T], what: Explanation = "", timeout_s: float = TIMEOUT_S) -> T:
     """Like ``wait_for``, by the clock of the running loop."""
     loop = asyncio.get_running_loop()
     began = loop.time()
@@ -48,7 +48,7 @@ def _backoff_s(waited_s: float) -> float:
 def _timeout(condition: Callable[[], object], result: object, what: Explanation, timeout_s: float) -> TimeoutError:
     try:
         source = inspect.getsource(condition).strip()
-    except (OSError, TypeError):
+    except OSError, TypeError:
         source = repr(condition)
     explanation = str(what() if callable(what) else what)
     return TimeoutError(f"still {result!r} after {timeout_s:g} s: {source}\n{explanation[-10_000:]}")

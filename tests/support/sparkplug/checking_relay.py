@@ -41,7 +41,7 @@ def split(buffer: bytearray) -> list[bytes]:
 class _Connection:
     """One client's relayed connection; ``name`` is its client id."""
 
-    def __init__(self, relay: "Relay", client: asyncio.StreamWriter, broker: asyncio.StreamWriter) -> None:
+    def __init__(self, relay: Relay, client: asyncio.StreamWriter, broker: asyncio.StreamWriter) -> None:
         self.relay, self.client, self.broker = relay, client, broker
         self.name = ""
         self.over = False

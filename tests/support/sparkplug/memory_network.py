@@ -53,7 +53,7 @@ class Net:
 
 
 class _Session:
-    def __init__(self, peer: "Peer", number: int, will: Publish | None) -> None:
+    def __init__(self, peer: Peer, number: int, will: Publish | None) -> None:
         self.peer, self.number, self.will = peer, number, will
         self.filters: list[tuple[str, int]] = []
 
@@ -69,7 +69,7 @@ class Server:
         self.retained: dict[str, Publish] = {}
         self._sessions: dict[str, _Session] = {}
 
-    def attach(self, peer: "Peer", number: int, will: Publish | None) -> None:
+    def attach(self, peer: Peer, number: int, will: Publish | None) -> None:
         before = self._sessions.get(peer.name)
         if before is not None:
             self.detach(peer.name, before.number, with_will=True)  # taken over

@@ -103,7 +103,7 @@ class CloudMock:
                             if self._current[client_id] is not sock:
                                 return  # taken over
                             self._answer(sock, decoder.version, client_id, packet)
-            except (OSError, _Closed):
+            except OSError, _Closed:
                 return
 
     def _violated(self, what: str) -> _Closed:

@@ -31,7 +31,7 @@ from gateway.mqtt.packets import (
 class Told(asyncio.Protocol):
     """One client connection to the mock remote broker."""
 
-    def __init__(self, remote: "FakeRemote") -> None:
+    def __init__(self, remote: FakeRemote) -> None:
         self.remote = remote
         self.decoder = Decoder(0)
         self.transport: asyncio.Transport | None = None

@@ -195,7 +195,7 @@ def lets_in(port: int, trust: ssl.SSLContext) -> bool:
     """Tell whether a client with this certificate can connect. TLS 1.3 refuses only after the handshake."""
     try:
         Wire.connect(port, "again", tls=trust).close()
-    except (OSError, WireError):
+    except OSError, WireError:
         return False
     return True
 

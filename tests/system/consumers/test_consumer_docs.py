@@ -29,7 +29,7 @@ def printed(command: str) -> list[str]:
     return [sys.executable, "-m", "gateway", *shlex.split(line)]
 
 
-def started(broker: Broker, path: Path) -> "subprocess.Popen[bytes]":
+def started(broker: Broker, path: Path) -> subprocess.Popen[bytes]:
     return subprocess.Popen(printed("consume"), cwd=path, env=broker.environment())
 
 

@@ -57,7 +57,7 @@ class Run:
         self.notes = self.path / "notes"
         self.processes: list[subprocess.Popen[bytes]] = []
 
-    def start(self, step: str = "") -> "subprocess.Popen[bytes]":
+    def start(self, step: str = "") -> subprocess.Popen[bytes]:
         arguments = [str(self.recorder.port), self.name, f"{self.name}/t", str(self.qos)]
         with (self.path / "log").open("ab") as log:
             process = subprocess.Popen(
@@ -107,7 +107,7 @@ def packets(run: Run) -> list[str]:
 
 
 async def disturbed(
-    broker: Server, path: Path, name: str, qos: int, step: "int | str", passes: bool, takeover: bool
+    broker: Server, path: Path, name: str, qos: int, step: int | str, passes: bool, takeover: bool
 ) -> None:
     """Kill the consumer at this packet or internal step, then let another consumer continue."""
     async with Recorder(broker.port) as recorder:

@@ -43,7 +43,7 @@ class Case:
     code: str
     setting: str
     where: str
-    build: Callable[["CaseContext", str], CaseClients]
+    build: Callable[[CaseContext, str], CaseClients]
     settings: dict[str, Any] = field(default_factory=dict)
     rows: str = ""  # of a settings file
     size: int = 0  # bytes of filler of a message

@@ -334,7 +334,7 @@ def kafka_settings(kafka: Kafka, prefix: str) -> dict[str, object]:
     }
 
 
-def administer(kafka: Kafka, action: Callable[[AIOKafkaAdminClient], Awaitable[T]]) -> T:
+def administer[T](kafka: Kafka, action: Callable[[AIOKafkaAdminClient], Awaitable[T]]) -> T:
     async def run() -> T:
         admin = AIOKafkaAdminClient(bootstrap_servers=kafka.address)
         await admin.start()

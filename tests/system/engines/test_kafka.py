@@ -79,7 +79,7 @@ async def read(cursor: Cursor, count: int, settle: bool = True, most: int = 1000
     return got
 
 
-async def retried(call: Callable[[], Awaitable[T]], recover: Callable[[], Awaitable[None]] | None = None) -> T:
+async def retried[T](call: Callable[[], Awaitable[T]], recover: Callable[[], Awaitable[None]] | None = None) -> T:
     """Repeat a call until Kafka answers it, with ``recover`` between the attempts."""
     async with asyncio.timeout(240):
         while True:

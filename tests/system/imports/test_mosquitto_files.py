@@ -76,7 +76,7 @@ class Guest:
                 self.client.connect(str(where), 1)
             else:
                 self.client.connect(host, where)
-        except (OSError, ValueError, paho.WebsocketConnectionError):
+        except OSError, ValueError, paho.WebsocketConnectionError:
             return self
         self.client.loop_start()
         wait_for(lambda: self.code is not None or self.ended.is_set(), "an answer to CONNECT")

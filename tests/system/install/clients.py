@@ -43,7 +43,7 @@ class Knocking(threading.Thread):
         self._port = port
         self._ended = threading.Event()
 
-    def __enter__(self) -> "Knocking":
+    def __enter__(self) -> Knocking:
         self.start()
         return self
 

@@ -34,7 +34,7 @@ def port() -> int:
 
 
 @pytest.fixture
-def queue(port: int) -> "Queue":
+def queue(port: int) -> Queue:
     return Queue(port)
 
 

@@ -54,7 +54,7 @@ class TlsGateway(NamedTuple):
                 with context.wrap_socket(sock, server_hostname="localhost") as secured:
                     secured.sendall(mqtt.connect(f"{user}-{time.monotonic_ns()}", 5))
                     return secured.recv(100)[:1] == b"\x20"
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
 
     def page_answers(self, context: ssl.SSLContext) -> bool:

@@ -205,7 +205,7 @@ def knock(context: ssl.SSLContext, port: int) -> None:
 def is_refused(context: ssl.SSLContext, port: int) -> bool:
     try:
         knock(context, port)
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return True
     return False
 

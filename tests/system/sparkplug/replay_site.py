@@ -31,7 +31,7 @@ class Host(StrictHost):
         will = Will(STATE, self._state % b"false", 1, True)
         self.client = Client("127.0.0.1", port, deliver=self._deliver, will=will, **login)
 
-    async def open(self) -> "Host":
+    async def open(self) -> Host:
         await self.client.open()
         await self.client.subscribe([Subscription("spBv1.0/#", 0)])
         await self.client.send(STATE, self._state % b"true", 1, True)

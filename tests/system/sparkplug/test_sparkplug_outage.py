@@ -50,7 +50,7 @@ class Collector:
         self._thread.start()
         assert self._ready.wait(60), f"{self.name} is not connected"
 
-    def _follow(self, process: "subprocess.Popen[str]") -> None:
+    def _follow(self, process: subprocess.Popen[str]) -> None:
         assert process.stdout is not None
         for line in process.stdout:
             words = line.split()

@@ -212,7 +212,7 @@ def load(core: Core, text: str) -> None:
                 history.further_filters = fingerprint
             else:
                 history.reading_options[str(key)] = fingerprint
-    except (ValueError, TypeError, LookupError, AttributeError):
+    except ValueError, TypeError, LookupError, AttributeError:
         history.filters_since = {}
         history.further_filters = None
         history.reading_options = {}

@@ -167,5 +167,5 @@ class ArrivalClock:
                 self.since = int(unsynchronised[2]) if len(unsynchronised) > 2 else 0
                 self.state = PROVISIONAL
             self.era = str(era)
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             self.era = ""

@@ -54,7 +54,7 @@ class Delivery:
     """One message for one session, either queued or in flight under a packet id."""
 
     def __init__(
-        self, message: Message, qos: i64, retain: bool, identifiers: list[int] | None, backlog: "Backlog | None"
+        self, message: Message, qos: i64, retain: bool, identifiers: list[int] | None, backlog: Backlog | None
     ) -> None:
         self.message = message
         self.qos = qos

@@ -77,7 +77,7 @@ class SegmentRead:
     """
 
     def __init__(
-        self, backlog: Backlog | None, segments: list[Segment], done: "ReadHandler | None", first: int = 0
+        self, backlog: Backlog | None, segments: list[Segment], done: ReadHandler | None, first: int = 0
     ) -> None:
         """Plan a read of these segments, skipping the row ids below ``first``."""
         self.backlog = backlog
@@ -264,29 +264,29 @@ class SessionKind:
     def owns(self, client_id: str) -> bool:
         return client_id.startswith(self.name) if self.name[-1:] in ("", "/") else client_id == self.name
 
-    def policy(self, core: "Core", session: Session) -> Policy:
+    def policy(self, core: Core, session: Session) -> Policy:
         """Make the policy of a new or restored session."""
         return Policy()
 
-    def refusal(self, core: "Core", client_id: str, permissions: Permissions | None) -> str:
+    def refusal(self, core: Core, client_id: str, permissions: Permissions | None) -> str:
         """Return why a client with these permissions may not connect with this id, "" if it may."""
         return ""
 
-    def restore(self, core: "Core", snapshot: Snapshot) -> None:
+    def restore(self, core: Core, snapshot: Snapshot) -> None:
         """Load the state that the sessions of this kind share, at start-up."""
 
-    def check(self, core: "Core", now: i64) -> None:
+    def check(self, core: Core, now: i64) -> None:
         """Do the periodic work, once a second."""
 
-    def keep(self, core: "Core", client_id: str, sender_id: str, claim: Claim, message: Message, now: i64) -> None:
+    def keep(self, core: Core, client_id: str, sender_id: str, claim: Claim, message: Message, now: i64) -> None:
         """Add a message that a claim has refused to the queue with this id. Only the kind of such queues does that."""
         raise NotImplementedError
 
-    def has_events(self, core: "Core") -> bool:
+    def has_events(self, core: Core) -> bool:
         """Tell whether the kind's service has something to collect. The driver asks in each iteration of its loop."""
         return False
 
-    def dials_as(self, core: "Core", client_id: str) -> bool:
+    def dials_as(self, core: Core, client_id: str) -> bool:
         """Tell whether a connection that the gateway has opened awaits its CONNACK under this client id."""
         return False
 
@@ -298,7 +298,7 @@ class Features:
     Several cores can share the kinds, so a kind keeps its state in ``Core.state``.
     """
 
-    def __init__(self, kinds: list[SessionKind], make_converter: Callable[["Core"], Converter]) -> None:
+    def __init__(self, kinds: list[SessionKind], make_converter: Callable[[Core], Converter]) -> None:
         self.kinds = kinds  # the first that owns a client id applies, and the last owns all ids
         self.make_converter = make_converter
 
@@ -402,7 +402,7 @@ class Core:
             found = self._parts[make] = make()
         return cast(Part, found)
 
-    def port(self, make: Callable[["Core"], Part]) -> Part:
+    def port(self, make: Callable[[Core], Part]) -> Part:
         """Return this core's only instance of the class ``make``, through which services use the core."""
         found = self._parts.get(make)
         if found is None:

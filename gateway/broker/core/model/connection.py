@@ -117,7 +117,7 @@ class Paused:
 class PendingAck:
     """An acknowledgement to a publisher that waits for a commit or for earlier acknowledgements."""
 
-    def __init__(self, connection: "BaseConnection", type: int, packet_id: int) -> None:
+    def __init__(self, connection: BaseConnection, type: int, packet_id: int) -> None:
         self.connection = connection
         self.type = type
         self.packet_id = packet_id

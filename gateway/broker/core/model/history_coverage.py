@@ -88,6 +88,6 @@ class Coverage:
             self.holes = [HistoryHole(int(hole[0]), int(hole[1]), str(hole[2])) for hole in stored["holes"]]
             self.begins = int(stored["begins"])
             self.limited_by = str(stored["limited_by"])
-        except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
+        except ValueError, TypeError, LookupError, OverflowError, RecursionError:
             return False
         return True

@@ -23,7 +23,7 @@ class LineNames:
         """Any text that was not saved here leaves each line with its login."""
         try:
             self.by_login = {str(login): str(name) for login, name in json.loads(text).items()}
-        except (ValueError, AttributeError):
+        except ValueError, AttributeError:
             self.by_login = {}
 
     def of(self, login: str) -> str:

@@ -19,7 +19,7 @@ CERTIFICATES_MAX: Final = 10_000
 class TopicCounts:
     """The messages of one client. A topic that was only noted has the count 0."""
 
-    def __init__(self, publishers: "Publishers", login: str, client_id: str) -> None:
+    def __init__(self, publishers: Publishers, login: str, client_id: str) -> None:
         self._publishers = publishers
         self.login = login
         self.client_id = client_id

@@ -46,8 +46,8 @@ class Target:
 
     def __init__(
         self,
-        session: "Session | None",
-        group: "Group | None",
+        session: Session | None,
+        group: Group | None,
         qos: int,
         no_local: bool,
         retain_as_published: bool,
@@ -108,7 +108,7 @@ class Route:
             self._topic_checksum = crc32(self.topic)
         return self._topic_checksum
 
-    def share_targets(self, other: "Route") -> None:
+    def share_targets(self, other: Route) -> None:
         self.targets = other.targets
         self.groups = other.groups
         self.durable_targets = other.durable_targets
@@ -175,7 +175,7 @@ class Session(Owner):
         self.trimming: bool = False  # a retention read is pending
         self.checkpoint = Checkpoint()
 
-    def attach(self, connection: "Connection") -> None:
+    def attach(self, connection: Connection) -> None:
         self.connection = connection
         connection.session = self
         connection.policy = self.policy

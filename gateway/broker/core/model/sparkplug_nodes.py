@@ -186,7 +186,7 @@ class Node:
         self.will: bytes = b""  # the NDEATH of a mapped node that is online
         self.mappings: list[tuple[str, str]] = []  # ``Limits.mappings`` when its last mapped session began
 
-    def births_at(self, device: str, offset: int) -> "list[tuple[NodeTopic, Birth]]":
+    def births_at(self, device: str, offset: int) -> list[tuple[NodeTopic, Birth]]:
         """Return the NBIRTH that was current at a log offset, and the device's DBIRTH if one had followed it."""
         found: list[tuple[NodeTopic, Birth]] = []
         since = 0
@@ -198,7 +198,7 @@ class Node:
                 since = birth.offset
         return found
 
-    def births_until(self, device: str, offset: int) -> "list[tuple[NodeTopic, Birth]]":
+    def births_until(self, device: str, offset: int) -> list[tuple[NodeTopic, Birth]]:
         """Return the births from ``births_at`` and the last few stored births before them, in order of arrival."""
         found = self.births_at(device, offset)
         for name in ["", device] if device else [""]:
@@ -430,7 +430,7 @@ class Node:
         if self.clients.side_connections:  # their next use of these numbers would pass as filling this gap
             self.missing_seqs.clear()
 
-    def is_duplicate(self, connection: BaseConnection | None, source: "NodeTopic", content_hash: int, seq: i64) -> bool:
+    def is_duplicate(self, connection: BaseConnection | None, source: NodeTopic, content_hash: int, seq: i64) -> bool:
         """Detect a duplicate by topic, sequence number and payload, which includes its timestamp.
 
         Sequence numbers wrap around, so a message with the expected number is not a duplicate.
@@ -529,7 +529,7 @@ class NodeTopic:
         self.unreadable: i64 = 0
         self.rebirth: bool = False  # the NBIRTH has the metric Node Control/Rebirth
 
-    def birth_at(self, offset: int) -> "Birth | None":
+    def birth_at(self, offset: int) -> Birth | None:
         """Return the birth that was current at a log offset."""
         births = self.births
         if births and births[-1].offset <= offset:
@@ -537,7 +537,7 @@ class NodeTopic:
         index = bisect_right(births, offset, key=birth_offset)
         return births[index - 1] if index else None
 
-    def birth_after(self, offset: int) -> "Birth | None":
+    def birth_after(self, offset: int) -> Birth | None:
         index = bisect_right(self.births, offset, key=birth_offset)
         return self.births[index] if index < len(self.births) else None
 

@@ -62,5 +62,5 @@ class UnsetClock:
             self.first_sent = {int(sid): int(first) for sid, first in first_sent}
             self.last_sent = {int(sid): now for sid, _ in first_sent}
             self.correcting = [int(sid) for sid in correcting]
-        except (ValueError, TypeError):  # the store has no such row yet
+        except ValueError, TypeError:  # the store has no such row yet
             self.has_source = meta.get("clock.synced") == 1

@@ -51,7 +51,7 @@ _LATE_KEY: Final = b"forebay-late"
 
 def forwarded_of(
     core: Core, connection: Connection, source: NodeTopic, packet: Publish, message: Message
-) -> "Forwarded | None":
+) -> Forwarded | None:
     """Return None unless another gateway has classified the message."""
     record = connection.client_record
     if not connection.stamping.trusted and (record is None or not record.is_gateway):

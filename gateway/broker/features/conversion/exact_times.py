@@ -80,5 +80,5 @@ class ExactTimes:
         """Restore what ``pack`` returned. Any other text leaves nothing known."""
         try:
             self._switches = {str(name): [int(time) for time in times] for name, times in json.loads(text).items()}
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             self._switches = {}

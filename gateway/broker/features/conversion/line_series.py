@@ -57,7 +57,7 @@ class LineSeries:
             self._earlier_sources = SourceFilters([str(source) for source in record["sources"]])
             self._earlier_lines = [str(line) for line in record["lines"]]
             self.earlier_receivers = [str(receiver) for receiver in record["receivers"]]
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             self._earlier_lines = []
         for key, data in rows:
             if key.startswith(ROW_PREFIX):
@@ -69,7 +69,7 @@ class LineSeries:
             sends_rules, earlier = json.loads(data)
             senders.sends_rules = {str(line): bool(flag) for line, flag in sends_rules.items()}
             senders.earlier = [str(line) for line in earlier]
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             return
         self.by_source[source] = senders
         self._logins.update(_login_of(line) for line in senders.sends_rules)

@@ -5,7 +5,7 @@ asks the stored revisions (gateway/broker/history/revisions). docs/design/revisi
 """
 
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from mypy_extensions import i64
 
@@ -47,7 +47,7 @@ class Place(NamedTuple):
     line_rules: bytes = b""  # by which that line reads it
 
 
-RulesOf: TypeAlias = Callable[[str, Place], Rules]  # it takes a topic
+type RulesOf = Callable[[str, Place], Rules]  # it takes a topic
 
 
 def place_of(message: Message, arrived: int) -> Place:

@@ -70,7 +70,7 @@ def load(core: Core, meta: dict[str, int | str]) -> None:
             audience.unheard = {int(key) for key in unheard}
             audience.was_last_heard = bool(was_last_heard)
             _progress_of(core, int(sid)).audiences.by_filter[audience.filter] = audience
-    except (ValueError, TypeError, LookupError):
+    except ValueError, TypeError, LookupError:
         core.alarms.append("the stored state of the uplinks' subscribers is damaged: no backlog waits for them now")
 
 

@@ -261,7 +261,7 @@ def load(core: Core, meta: dict[str, int | str]) -> None:
             sessions.possibly_empty = [str(address) for address in possibly_empty]
             if int(sid) in core.by_sid:
                 uplinks.sessions[int(sid)] = sessions
-    except (ValueError, TypeError, LookupError, AttributeError):
+    except ValueError, TypeError, LookupError, AttributeError:
         core.alarms.append("the stored state of the uplinks' remote sessions is damaged: QoS 2 messages may repeat")
         for session in core.by_sid.values():
             if session.policy.connects_out:

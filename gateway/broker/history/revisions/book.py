@@ -97,7 +97,7 @@ class Book:
         self.tags = {filter: timeline for filter, timeline in self.tags.items() if timeline.digests()}
         self._filters, self._indexes = {}, None
 
-    def copy(self) -> "Book":
+    def copy(self) -> Book:
         return unpack_book(self.packed())
 
     def packed(self) -> bytes:

@@ -72,7 +72,7 @@ class Revisions:
     def _load_book(self, name: str, packed: bytes) -> None:
         try:
             book = unpack_book(packed)
-        except (ValueError, TypeError, LookupError, AttributeError):
+        except ValueError, TypeError, LookupError, AttributeError:
             self.damaged.add(name)
             return
         if all(timeline.digests() <= self.texts.packed.keys() for timeline in book.timelines()):
@@ -240,8 +240,10 @@ class Revisions:
 
     def _by_period(self, whole: Correction, periods: Sequence[CountPeriod]) -> Iterator[Correction]:
         for first, end, digest in tables_by_period(self.texts, whole.filter, whole.digest, periods):
-            until = LogPosition(*map(min, end, whole.end)) if end and whole.end else end or whole.end
-            yield whole._replace(digest=digest, start=LogPosition(*map(max, first, whole.start)), end=until)
+            until = LogPosition(*map(min, end, whole.end, strict=False)) if end and whole.end else end or whole.end
+            yield whole._replace(
+                digest=digest, start=LogPosition(*map(max, first, whole.start, strict=False)), end=until
+            )
 
     def filters_of(self, sources: Collection[str]) -> list[str]:
         """Return the topic filters of these sources, and of the devices that they have replaced."""

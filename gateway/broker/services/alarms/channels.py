@@ -35,6 +35,8 @@ from gateway.common.util.events import wait_at_most
 from gateway.common.util.log import Log
 from gateway.common.util.threads import in_thread
 from gateway.common.util.times import utc_ms
+lazy from gateway.broker.services.alarms import mail
+lazy from gateway.broker.services.alarms.webhook import call
 
 GATHER_S: Final = 7.0  # covers the next check, since one cause raises several alarms
 QUIET_S: Final = 60.0  # after a message; it doubles for as long as news keeps coming
@@ -248,8 +250,6 @@ def _entry_of(news: News) -> DigestEntry:
 def _send(name: str, recipient: str, settings: AlarmSettings, digest: Digest) -> _Outcome:
     """Blocks. The libraries are imported late, because they take memory that most gateways do not need."""
     if name == EMAIL:
-        from gateway.broker.services.alarms import mail
-
         try:
             error = mail.send(settings, digest, recipient)
         except mail.PartlyRefusedError as refusal:
@@ -257,8 +257,6 @@ def _send(name: str, recipient: str, settings: AlarmSettings, digest: Digest) ->
         except mail.ContentRefusedError as refusal:
             return _Outcome(False, str(refusal), is_content_refused=True)
         return _Outcome(not error, error)
-
-    from gateway.broker.services.alarms.webhook import call
 
     if name == TEAMS:
         error = call(settings.alarms_teams_url, teams_body(digest), settings.alarms_webhook_ca)

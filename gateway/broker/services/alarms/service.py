@@ -6,7 +6,7 @@ import json
 import math
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
+from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.core.model.session import Session
 from gateway.broker.features.bridge_port import BridgePort
@@ -48,9 +48,7 @@ from gateway.common.util.events import wait_at_most
 from gateway.common.util.files import replace
 from gateway.common.util.log import Log
 from gateway.common.util.threads import in_thread
-
-if TYPE_CHECKING:
-    from gateway.broker.services.alarms.webhook import Webhook
+lazy from gateway.broker.services.alarms.webhook import Webhook
 
 FILE: Final = "alarms.json"  # in the data folder; written only when its content has changed
 CHECK_S: Final = 5.0
@@ -226,7 +224,7 @@ class Alarms(Service):
         """Keep the problems for the next check."""
         try:
             known = [catalogue.from_row(row) for row in request["problems"]]
-        except (KeyError, TypeError, ValueError, AttributeError):
+        except KeyError, TypeError, ValueError, AttributeError:
             raise CommandError("surveyed: expected a list of problems") from None
         problems = [found for found in known if found is not None and found.problem.surveyed]
         self._survey.take(problems, self._conditions.active, self._turn.now())
@@ -481,8 +479,6 @@ class Alarms(Service):
         self._error = error
 
     def _call_webhook(self, settings: Settings, notice: Notice | None) -> str:
-        from gateway.broker.services.alarms.webhook import Webhook  # urllib takes memory that most gateways do not need
-
         self._webhook = self._webhook or Webhook()
         if notice is None:
             return self._webhook.preload(settings)

@@ -90,13 +90,13 @@ async def run_process(settings: Settings) -> str:
         process.kill()  # at a shutdown; otherwise it has ended
 
 
-def _start() -> "subprocess.Popen[bytes]":
+def _start() -> subprocess.Popen[bytes]:
     """Popen uses vfork. The event loop's own subprocesses fork, which copies the page tables and holds up traffic."""
     command = python_command(MODULE)
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
 
 
-def _outcome(process: "subprocess.Popen[bytes]", request: bytes) -> str:
+def _outcome(process: subprocess.Popen[bytes], request: bytes) -> str:
     try:
         _, output = process.communicate(request, TIMEOUT_S)
     except subprocess.TimeoutExpired:

@@ -5,7 +5,7 @@ import re
 import ssl
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, Generic, TypeVar, final
+from typing import Final, TypeVar, final
 from urllib.parse import SplitResult, unquote, urlsplit
 
 import urllib3
@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 @final
-class _File(Generic[T]):
+class _File[T]:
     """A file that is reread for each notice. If its disk has failed, the last content read is used."""
 
     def __init__(self, read: Callable[[Path], T]) -> None:

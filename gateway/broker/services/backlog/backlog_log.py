@@ -65,7 +65,7 @@ def read(path: Path) -> BacklogLog:
     for line in lines:
         try:
             row = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue
         match row:
             case [int(time), str(client_id), int(messages), int(size)] if min(messages, size) >= 0:

@@ -39,7 +39,7 @@ def stored_position(complete_to: int, packed: bytes) -> Position:
     try:
         published_to, spans = json.loads(packed)
         found = Position(int(published_to), {topic: (int(after), int(last)) for topic, (after, last) in spans.items()})
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         return Position(complete_to, {})
     return found if found.complete_to == complete_to else Position(complete_to, {})
 

@@ -11,6 +11,9 @@ from gateway.broker.services.engine.base.credentials import Files
 from gateway.broker.services.engine.base.protocol import Engine, EngineRefused
 from gateway.common.settings.table import Settings
 from gateway.common.util.files import replace
+lazy from gateway.broker.services.engine.kafka.engine import KafkaEngine
+lazy from gateway.broker.services.engine.kafka.options import KafkaOptions
+lazy from gateway.broker.services.engine.nats.engine import NatsEngine, NatsOptions
 
 IDENTITY: Final = "engine-identity"  # in the data folder
 
@@ -28,8 +31,6 @@ def make(settings: Settings, lost: Callable[[], None]) -> Engine:
 
 
 def _nats(settings: Settings, lost: Callable[[], None]) -> Engine:
-    from gateway.broker.services.engine.nats.engine import NatsEngine, NatsOptions
-
     servers = settings.application_log_nats_servers
     options = NatsOptions(
         servers=servers,
@@ -45,9 +46,6 @@ def _nats(settings: Settings, lost: Callable[[], None]) -> Engine:
 
 
 def _kafka(settings: Settings) -> Engine:
-    from gateway.broker.services.engine.kafka.engine import KafkaEngine
-    from gateway.broker.services.engine.kafka.options import KafkaOptions
-
     options = KafkaOptions(
         servers=settings.application_log_kafka_servers,
         prefix=settings.application_log_kafka_prefix,

@@ -73,7 +73,7 @@ class Facts(Service):
                 self._machines = found
         return self._machines
 
-    def command(self, name: str, request: Request) -> "asyncio.Task[OutputFacts] | list[LineMachine]":
+    def command(self, name: str, request: Request) -> asyncio.Task[OutputFacts] | list[LineMachine]:
         if name == commands.line_machines:
             return machines_of(self.context.turn.router.port(LinePort).facts())
         if all(row.name != request.get("name") for row in self._settings.output):

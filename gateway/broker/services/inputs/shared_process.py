@@ -31,7 +31,7 @@ _member_numbers: Final = itertools.count(NOBODY + 1)
 class Member:
     """One input in a shared process. The supervisor treats it like a process of its own."""
 
-    def __init__(self, shared: "SharedProcess", job: InputJob, on_down: Callable[[str], None]) -> None:
+    def __init__(self, shared: SharedProcess, job: InputJob, on_down: Callable[[str], None]) -> None:
         self.name, self.number = f"input {job.row.name}", next(_member_numbers)
         self.job, self.on_down = job, on_down
         self._shared = shared

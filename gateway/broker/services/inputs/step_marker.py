@@ -29,7 +29,7 @@ class StepMarker:
         self._serial = 0
 
     @classmethod
-    def create(cls) -> "StepMarker":
+    def create(cls) -> StepMarker:
         descriptor = memory_file("forebay-step")
         os.ftruncate(descriptor, _LAYOUT.size)
         return cls(descriptor)

@@ -68,7 +68,7 @@ class Source:
     ``pending`` has the metrics that wait for the source's next birth, each with its unpublished values.
     """
 
-    def __init__(self, node: "MappedNode", device: str | None, topic: str, row: MappingRow) -> None:
+    def __init__(self, node: MappedNode, device: str | None, topic: str, row: MappingRow) -> None:
         self.node = node
         self.device = device
         self.topic = topic

@@ -9,7 +9,7 @@ Steps = Generator[None, None, T]
 STEP_VALUES: Final = 200  # handled in one step
 
 
-def finish(steps: Steps[T]) -> T:
+def finish[T](steps: Steps[T]) -> T:
     """Run the remaining steps at once, and return their result."""
     try:
         while True:

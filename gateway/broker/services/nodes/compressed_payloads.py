@@ -2,6 +2,8 @@
 
 from typing import Final
 
+lazy from sparkplug._codec.compression import uncompressed
+
 MARK: Final = b"SPBV1.0_COMPRESSED"
 
 
@@ -9,6 +11,4 @@ def inflated(data: bytes) -> bytes:
     """Return the decompressed payload, or ``data`` if it is not compressed. Raises PayloadError."""
     if MARK not in data:
         return data
-    from sparkplug._codec.compression import uncompressed
-
     return uncompressed(data)

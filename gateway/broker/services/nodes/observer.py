@@ -122,7 +122,7 @@ class Observer:
                 found.born_by = [str(client_id) for client_id in row.get("born_by", ())]
                 found.is_of_line = bool(row.get("is_of_line"))
                 counts = {device: dict(types) for device, types in row["counts"].items()}
-            except (ValueError, TypeError, KeyError, AttributeError):
+            except ValueError, TypeError, KeyError, AttributeError:
                 bad.append(f"ignoring invalid stored state of Sparkplug node {key[len(KEY) :]}")
                 continue
             found.counts = counts

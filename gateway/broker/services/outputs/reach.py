@@ -48,7 +48,7 @@ class Reach:
         ends = sorted([*self.former_filters.items(), *filters], key=lambda entry: entry[1])
         self.former_filters = dict(ends[-TOPICS_MAX:])
 
-    def take_in(self, other: "Reach") -> None:
+    def take_in(self, other: Reach) -> None:
         self.reach_back(other.oldest)
         self.add_former_filters(other.former_filters.items())
         self.add_current_values(other.current_values)
@@ -78,7 +78,7 @@ class Former:
 def unpack_reach(data: bytes) -> Reach | None:
     try:
         return _reach_of(json.loads(data))
-    except (ValueError, TypeError, LookupError):
+    except ValueError, TypeError, LookupError:
         return None
 
 
@@ -91,7 +91,7 @@ def unpack_formers(rows: Mapping[str, bytes]) -> dict[str, Former]:
                 document = json.loads(data)
                 former = Former(**document | {"reach": _reach_of(document["reach"])})
                 formers[former.writer["id"]] = former
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             continue
     return formers
 

@@ -47,5 +47,5 @@ def unpack_record(data: bytes) -> OutputRecord | None:
         document = json.loads(data)
         loss = document.pop("loss")
         return OutputRecord(**document, loss=Loss(**loss) if loss else None)
-    except (ValueError, TypeError, LookupError, AttributeError):
+    except ValueError, TypeError, LookupError, AttributeError:
         return None

@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, cast, final
+from typing import Final, cast, final
 
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
@@ -12,10 +12,8 @@ from gateway.broker.services.outputs.record import Loss, OutputRecord
 from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.util.safe_csv import utc_text
-
-if TYPE_CHECKING:
-    from gateway.broker.services.resend.job import ResendJob
-    from gateway.broker.services.resend.service import Resends
+lazy from gateway.broker.services.resend.job import ResendJob
+lazy from gateway.broker.services.resend.service import Resends
 
 RETRY_MS: Final = 10_000
 FRUITLESS_MAX: Final = 5  # resends in a row that fail without a copy; then the gap is left to the user
@@ -148,7 +146,7 @@ class Repair:
         elif is_connected and self._context.turn.now() >= self._retry_at:
             self._start(loss)
 
-    def _resends(self) -> "Resends":
+    def _resends(self) -> Resends:
         return cast("Resends", self._context.service("resend"))
 
     def _start(self, loss: Loss) -> None:
@@ -164,7 +162,7 @@ class Repair:
             loss.resend_id = state["id"]
             self._save()
 
-    def _take_result(self, loss: Loss, job: "ResendJob") -> None:
+    def _take_result(self, loss: Loss, job: ResendJob) -> None:
         state = job.state
         self._job, loss.resend_id = None, 0
         loss.copies += state["messages"]

@@ -182,7 +182,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
         row = self.context.turn.router.port(OutcomePort).last_tie_row()
         return row == self._saved_tie_row or asyncio.create_task(self._save_ties(row))
 
-    def _take_expected(self, row: OutputRow, repair: Repair, request: Request) -> "asyncio.Task[bool] | bool":
+    def _take_expected(self, row: OutputRow, repair: Repair, request: Request) -> asyncio.Task[bool] | bool:
         """A loss is on disk before the answer, since the process then overwrites the mark that shows it."""
         record = repair.record
         if "left_at" in request:

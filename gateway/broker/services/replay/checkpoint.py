@@ -67,7 +67,7 @@ class Checkpoints:
                     self._bd_seqs[NodeId(group, node)] = int(data) % SEQ_COUNT
                 elif kind == "node":
                     self._replay.restore(NodeId(group, node), json.loads(zlib.decompress(data)), end)
-            except (ValueError, KeyError, TypeError, zlib.error):
+            except ValueError, KeyError, TypeError, zlib.error:
                 warnings.append(f"ignoring the invalid stored state {key!r}")
         if warnings:  # rebuild what can be rebuilt from the stream
             self.head = self._written_head = self._replay.head = 0

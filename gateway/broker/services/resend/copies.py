@@ -49,5 +49,5 @@ def as_historical(payload: bytes) -> bytes:
             if "historical" in value:
                 value["historical"] = True
         return json.dumps(message, ensure_ascii=False, separators=(",", ":")).encode()
-    except (ValueError, AttributeError, TypeError, RecursionError):  # from before the prefix was reserved
+    except ValueError, AttributeError, TypeError, RecursionError:  # from before the prefix was reserved
         return payload

@@ -14,7 +14,7 @@ BATCH_BYTES: Final = 1 << 20
 _MESSAGE_BYTES: Final = 500  # RAM of a message, without its content
 
 
-async def messages_of(reading: Iterable[StoredMessage], waits: Waits) -> AsyncGenerator[StoredMessage, None]:
+async def messages_of(reading: Iterable[StoredMessage], waits: Waits) -> AsyncGenerator[StoredMessage]:
     """Raises StoppedError."""
     messages = iter(reading)
     try:

@@ -22,7 +22,7 @@ class Intake(NamedTuple):
     filters: list[str]
     place: str  # where an output stores its rows
 
-    def new_since(self, former: "Intake") -> NewTopics:
+    def new_since(self, former: Intake) -> NewTopics:
         """In another place, every topic is new."""
         return NewTopics(self.filters, former.filters if former.place == self.place else [])
 

@@ -285,7 +285,7 @@ class ResendJob:
         self._windows = {queue: Window(self._port, queue, self._turn.now()) for queue in self.state["queues"]}
         await self._copy_all(reading, messages_of(reading, self._waits))
 
-    async def _copy_all(self, source: Reading | RetainedLog, messages: AsyncGenerator[StoredMessage, None]) -> None:
+    async def _copy_all(self, source: Reading | RetainedLog, messages: AsyncGenerator[StoredMessage]) -> None:
         state = self.state
         async with aclosing(messages):
             async for stored in messages:

@@ -18,6 +18,7 @@ from gateway.broker.services.resend.intake import Intake
 from gateway.common.base.destinations import is_replay
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.settings.table import Settings
+lazy from gateway.broker.services.resend.current_values import CurrentValues
 
 KEY: Final = "intakes"  # in the state table
 _NOTHING: Final = Intake([], "")
@@ -85,8 +86,6 @@ class NewDestinations(Service):
             self._save()
             self.context.note_current_values(queue, set())
             return
-        from gateway.broker.services.resend.current_values import CurrentValues
-
         values = CurrentValues(self.context, queue, intake.new_since(self._served[sid]), self._outputs.get(queue))
 
         async def send() -> None:
@@ -117,5 +116,5 @@ class NewDestinations(Service):
 def _unpack(data: bytes | None) -> dict[int, Intake]:
     try:
         return {int(sid): Intake(*intake) for sid, intake in json.loads(data or b"{}").items()}
-    except (ValueError, TypeError, AttributeError):  # a damaged row
+    except ValueError, TypeError, AttributeError:  # a damaged row
         return {}

@@ -32,5 +32,5 @@ class RescueProgress:
 def unpack_progress(data: bytes) -> RescueProgress:
     try:
         return RescueProgress(**json.loads(data))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return RescueProgress()

@@ -31,7 +31,7 @@ class RetainedLog:
         self._decoded: list[tuple[int, int, Entry]] = []  # a heap by offset, since a deferred write comes later
         self._numbers = count()
 
-    async def messages(self) -> AsyncGenerator[StoredMessage, None]:
+    async def messages(self) -> AsyncGenerator[StoredMessage]:
         """Raises StoppedError. The caller must close it."""
         port = self._port
         segments = port.pin(self._turn.now())

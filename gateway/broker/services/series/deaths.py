@@ -8,7 +8,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.node_lives import WAITING_MAX, Life
 from gateway.broker.features.conversion.array_elements import Vanished
@@ -18,9 +18,12 @@ from gateway.broker.services.base import Context
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.util.threads import in_thread
 from gateway.values.model import Value
-
-if TYPE_CHECKING:
-    from gateway.broker.services.series.end_messages import EndMessage
+lazy from gateway.broker.services.series.end_messages import (
+    EndMessage,
+    messages_for_ends,  # these load protobuf
+)
+lazy from gateway.broker.services.series.first_rows import messages_for_first_rows  # these load protobuf
+lazy from gateway.broker.services.series.life_rows import ending_of, ends_of_elements, rows_at_birth
 
 ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end
 RETURN_MS: Final = 60_000  # that a node has after the gateway's start, and a device after its node's birth
@@ -136,9 +139,6 @@ class Deaths:
     async def _end(self, death: Life, arrays: dict[str, dict[str, list[Value]]]) -> None:
         if not self._receivers():
             return
-        from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
-        from gateway.broker.services.series.life_rows import ending_of
-
         is_of_device = "/DDEATH/" in death.topic
         for birth in death.births:
             last_row = death.last_rows[birth.topic]
@@ -146,7 +146,7 @@ class Deaths:
             if has_ended or (is_of_device and birth.of_node):
                 continue
             ending = await in_thread(partial(ending_of, death, birth, arrays[birth.topic], self._options()))
-            self._publish(messages_for(ending.ends))
+            self._publish(messages_for_ends(ending.ends))
             if ending.ends and not ending.is_continued:
                 self._note(birth.topic, ending.ends[0].time)
 
@@ -154,22 +154,16 @@ class Deaths:
         ended_at = self._ended_at.get(born.topic, 0)
         if not ended_at and not born.outdated_times:
             return
-        from gateway.broker.services.series.first_rows import messages_for  # these load protobuf
-        from gateway.broker.services.series.life_rows import rows_at_birth
-
-        self._publish(messages_for(await in_thread(partial(rows_at_birth, born, ended_at, self._options()))))
+        self._publish(messages_for_first_rows(await in_thread(partial(rows_at_birth, born, ended_at, self._options()))))
         self._note(born.topic, 0)
 
     def _end_elements(self, vanished: Vanished) -> None:
         is_ended_by_death = vanished.topic in self._ended_at
         if is_ended_by_death:
             return
-        from gateway.broker.services.series.end_messages import messages_for  # these load protobuf
-        from gateway.broker.services.series.life_rows import ends_of_elements
+        self._publish(messages_for_ends(ends_of_elements(vanished, self._options())))
 
-        self._publish(messages_for(ends_of_elements(vanished, self._options())))
-
-    def _publish(self, messages: "Iterable[EndMessage]") -> None:
+    def _publish(self, messages: Iterable[EndMessage]) -> None:
         for message in messages:
             self._port.publish_to_values(*message, self._receivers(), self._context.turn.now())
         self._context.turn.touch()

@@ -99,7 +99,7 @@ def time_after(rows: LastRows, topic: str, last_time: int, changed_at: int) -> i
     return max(last_time, changed_at + rows.lead_ms.get(topic, 0)) + 1
 
 
-def messages_for(ends: Iterable[End]) -> Iterator[EndMessage]:
+def messages_for_ends(ends: Iterable[End]) -> Iterator[EndMessage]:
     """Each message has the ends of one topic and one stored topic, and no address twice."""
     batches: dict[tuple[str, str], list[End]] = {}
     for end in ends:

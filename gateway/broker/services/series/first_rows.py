@@ -84,7 +84,7 @@ def _born_at(rows: LastRows, topic: str) -> int:
     return max(rows.born_at.get(topic, 0), rows.born_at.get(f"{SPARKPLUG}{group}/NDATA/{node}", 0))
 
 
-def messages_for(firsts: list[FirstRow]) -> Iterator[EndMessage]:
+def messages_for_first_rows(firsts: list[FirstRow]) -> Iterator[EndMessage]:
     by_topic: dict[str, list[FirstRow]] = {}
     for first in firsts:
         by_topic.setdefault(first.topic, []).append(first)

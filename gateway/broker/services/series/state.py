@@ -34,7 +34,7 @@ class State:
         for key, data in rows.items():
             try:
                 self._load(key, json.loads(zlib.decompress(data)))
-            except (ValueError, TypeError, LookupError, AttributeError, zlib.error):  # a damaged row
+            except ValueError, TypeError, LookupError, AttributeError, zlib.error:  # a damaged row
                 continue
 
     def _load(self, key: str, content: dict[str, object]) -> None:

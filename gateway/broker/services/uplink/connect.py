@@ -13,6 +13,9 @@ from pathlib import Path
 from typing import Any, Final, cast, final
 from urllib.parse import urlsplit
 
+lazy from python_socks import ProxyError, ProxyType
+lazy from python_socks.async_.asyncio import Proxy
+
 from gateway.broker.net.tls import TlsError, client_context
 from gateway.broker.services.uplink.health import Traffic
 from gateway.common.settings.groups.uplink import UplinkRow
@@ -23,6 +26,7 @@ from gateway.common.util.connection_errors import cause_of_error, cause_of_http_
 from gateway.common.util.files import file_version
 from gateway.common.util.text import first_line
 from gateway.common.util.threads import in_thread
+lazy from gateway.broker.net.websocket import ClientWebSocket
 
 BYTES_ACKED_AT: Final = 120  # offset of tcpi_bytes_acked in struct tcp_info
 NAMES_MAX: Final = 256  # host names whose failed addresses are remembered
@@ -218,8 +222,6 @@ async def _opened(
     held = OpenConnection()
     protocol: asyncio.Protocol = held
     if remote.websocket:
-        from gateway.broker.net.websocket import ClientWebSocket  # imported on demand
-
         default = 443 if remote.tls else 80
         host = f"[{remote.host}]" if ":" in remote.host else remote.host
         named = host if remote.port == default else f"{host}:{remote.port}"
@@ -285,9 +287,6 @@ async def _tunnelled(
     uplink: UplinkRow, remote: Remote, candidate: Candidate, report_step: StepReporter
 ) -> socket.socket:
     """Return a socket that the proxy has connected to the broker. The proxy resolves the broker's name."""
-    from python_socks import ProxyError, ProxyType  # imported on demand
-    from python_socks.async_.asyncio import Proxy
-
     limit_s = uplink.connect_timeout_ms / 1000
     file = uplink.proxy_password_file
     try:

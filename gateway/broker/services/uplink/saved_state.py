@@ -36,7 +36,7 @@ def stored_id(folder: Path) -> str:
     """Return the gateway ID without changing anything, "" if there is none."""
     try:
         return str(json.loads((folder / FILE).read_bytes())["id"])
-    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+    except OSError, ValueError, KeyError, TypeError, RecursionError:
         return ""
 
 

@@ -22,7 +22,7 @@ class Site:
         self.send_facts: Callable[[UplinkRow], None] = lambda row: None  # to a central gateway, if they are due
         self._saving: set[asyncio.Task[None]] = set()
 
-    def save_soon(self) -> "asyncio.Task[None]":
+    def save_soon(self) -> asyncio.Task[None]:
         task = asyncio.create_task(self._save())
         self._saving.add(task)
         task.add_done_callback(self._saving.discard)

@@ -34,7 +34,7 @@ def decoded(data: bytes) -> Summary | None:
             "problem_count": _count(given["problem_count"]),
             "queued": _count(given["queued"]),
         }
-    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+    except ValueError, TypeError, KeyError, OverflowError, RecursionError:
         return None
     return summary if summary["health"] in VERDICTS else None
 

@@ -142,7 +142,7 @@ class Uplinks(Service):
             return self._pause(self._named(uplink), name == commands.uplink_pause)
         return None
 
-    def _pause(self, supervisor: Supervisor, paused: bool) -> "asyncio.Future[UplinkStatus]":
+    def _pause(self, supervisor: Supervisor, paused: bool) -> asyncio.Future[UplinkStatus]:
         """Pause or resume an uplink. The result follows once the change is saved."""
         self._remembered.pause(supervisor.row.name, paused)
         if paused:

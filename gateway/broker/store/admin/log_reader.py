@@ -68,9 +68,7 @@ class _Group:
 
 
 @contextmanager
-def open_log(
-    database: Path, warn: Warn, scratch: Path | None = None, is_running: bool = False
-) -> Iterator["StoredLog"]:
+def open_log(database: Path, warn: Warn, scratch: Path | None = None, is_running: bool = False) -> Iterator[StoredLog]:
     """``warn`` gets a line for each damage that hides messages. With ``scratch``, no file beside the database changes.
 
     The store's own broker must set ``is_running``: the search for hidden commits would release its lock.

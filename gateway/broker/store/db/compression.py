@@ -1,15 +1,10 @@
 """Compressed blobs: a marker byte, then one zstd frame with its size and checksum."""
 
-import sys
+from compression import zstd
 from typing import Final, final
 from zlib import crc32
 
 from gateway.broker.store.db.parity import parity_of, repair
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 Dictionary = zstd.ZstdDict
 

@@ -18,7 +18,7 @@ K = TypeVar("K", str, int)
 LARGE_BYTES: Final = BLOCK_LOSS_BYTES // 8
 
 
-def write(connection: sqlite3.Connection, changes: Mapping[K, bytes | None]) -> dict[K, bytes | None]:
+def write[K: (str, int)](connection: sqlite3.Connection, changes: Mapping[K, bytes | None]) -> dict[K, bytes | None]:
     """Apply the changes to the table ``large``, inside a transaction. Return the changes left for the messages' usual
     table.
     """

@@ -43,6 +43,6 @@ def is_served(data_dir: Path) -> bool:
     with contextlib.suppress(OSError), (data_dir / "forebay.lock").open("rb") as file:
         try:
             os.lockf(file.fileno(), os.F_TEST, 0)
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             return True
     return False

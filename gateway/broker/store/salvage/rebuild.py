@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final
+lazy import shutil  # 0.4 MB, which few starts need
 
 from gateway.broker.store import space
 from gateway.broker.store.db.connection import JOURNAL, PAGE_BYTES, SUSPECT, beside, connect, file_bytes
@@ -187,8 +188,6 @@ def _patchable(path: Path) -> Iterator[Path]:
     restored afterwards.
     """
     if space.free_bytes(path.parent) >= 2 * space.salvage_bytes(path):
-        import shutil  # 0.4 MB, which few starts need
-
         copy = beside(path, ".patched")
         try:
             shutil.copyfile(path, copy)

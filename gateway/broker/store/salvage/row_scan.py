@@ -233,7 +233,7 @@ class RowCopier:
         """Copy the rows of a leaf page that the scan could not reach."""
         self._copy(source, table, _Walk(source, table))
 
-    def _copy(self, source: sqlite3.Connection, table: Table, walk: "_Walk") -> int:
+    def _copy(self, source: sqlite3.Connection, table: Table, walk: _Walk) -> int:
         """Copy rows, and return the number of invalid ones."""
         with_records = table.name == "segment"
         columns = f"{table.columns}, records, checksums, padding" if with_records else table.columns

@@ -47,7 +47,7 @@ def hidden_commits(database: Path) -> list[str]:
     def is_damaged() -> bool:
         try:
             return file_bytes(log) > 0 and (recovery_of(log) is not None or not has_good_header(log))
-        except (FileNotFoundError, PermissionError):  # SQLite reports the latter
+        except FileNotFoundError, PermissionError:  # SQLite reports the latter
             return False
         except OSError as error:
             raise ReadError(error.errno) from error

@@ -98,5 +98,5 @@ def _count_of(given: object) -> Count:
         cells |= {key: round(1000 * datetime.fromisoformat(cells[key]).timestamp()) for key in _TIMES if key in cells}
         cells |= {key: number_text(number_of(key, cells[key])) for key in ("add", "lacking") if key in cells}
         return Count(**cells)
-    except (TypeError, TagError):
+    except TypeError, TagError:
         raise ValueError from None

@@ -84,7 +84,7 @@ class SparkplugTable:
     def from_text(self, text: str) -> object:
         try:
             return json.loads(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return text
 
     def show(self, value: object) -> str:

@@ -51,10 +51,10 @@ class Part(NamedTuple):
         """Its values no longer go into the machine's series."""
         return self.is_former and self.series.startswith(FORMER)
 
-    def set_apart(self) -> "Part":
+    def set_apart(self) -> Part:
         return Part(self.filter, FORMER + (self.head.replace("/", "-") if self.is_node else self.head), True)
 
-    def stored_as(self, head: str) -> "Part":
+    def stored_as(self, head: str) -> Part:
         return self._replace(series="" if head == self.head else head)
 
 

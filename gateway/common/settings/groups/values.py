@@ -6,13 +6,13 @@ import re
 import zoneinfo
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone, tzinfo
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from gateway.common.base.value_options import COLUMNS_CHARS_MAX, DEFAULTS, Options
 from gateway.common.settings.kinds import Boolean, String, ValueKind
 from gateway.common.settings.row_kinds import Key, parse_table, show_table
 
-Given: TypeAlias = bool | dict[str, object]  # the key's TOML value
+type Given = bool | dict[str, object]  # the key's TOML value
 
 _EPOCH: Final = datetime(1970, 1, 1)
 _OFFSET: Final = re.compile(r"([+-])([01][0-9]):([0-5][0-9])")

@@ -72,7 +72,7 @@ _SPACED_NODE_ID: Final = re.compile(r"(nsu?=[^;]+;)?s=.*\s")
 _NEXT_OPTION: Final = re.compile(rf",\s*({'|'.join(name.replace('_', '[_-]') for name in Tag._fields[2:])})=")
 
 
-def parse_each(tags: Iterable[Tag], parse: Callable[[Tag], T]) -> list[T]:
+def parse_each[T](tags: Iterable[Tag], parse: Callable[[Tag], T]) -> list[T]:
     """Raises TagError, with the name of the first tag that ``parse`` refuses."""
     parsed = []
     for tag in tags:

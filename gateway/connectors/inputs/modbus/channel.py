@@ -6,6 +6,8 @@ import termios
 from collections.abc import Callable
 from typing import Final, final
 
+lazy import serial  # Modbus TCP works without pyserial
+
 from gateway.common.settings.groups.input import InputRow
 from gateway.connectors.inputs.model import InputError, unreachable
 
@@ -41,8 +43,6 @@ class Channel(asyncio.Protocol):
         self._write = transport.write
 
     async def _open_port(self, row: InputRow) -> None:
-        import serial  # Modbus TCP works without pyserial
-
         try:
             port = serial.Serial(
                 row.address.path,

@@ -123,7 +123,7 @@ class Connection:
         await client.send_hello()
         try:
             await client.open_secure_channel()
-        except (AssertionError, ConnectionError):  # asyncua asserts that the answer is no fault
+        except AssertionError, ConnectionError:  # asyncua asserts that the answer is no fault
             is_secure = client.security_policy.URI != policies.SecurityPolicyNone.URI
             raise InputError("the server refuses the connection" + (f": {_NOT_TRUSTED}" if is_secure else "")) from None
 
@@ -131,7 +131,7 @@ class Connection:
         client = self._client
         try:
             return await self._endpoints()
-        except (InputError, ua.UaStatusCodeError):
+        except InputError, ua.UaStatusCodeError:
             path = client.server_url.path.rstrip("/")
             if not path.endswith(_DISCOVERY):
                 self.close()
@@ -224,7 +224,7 @@ class Connection:
         await self._create_session()
         try:
             await self._activate(saved)
-        except (InputError, ua.UaError):
+        except InputError, ua.UaError:
             await self.close_session()  # otherwise each failed login would take one of the server's sessions
             raise
         saved.token, saved.session_ms = self.session.authentication_token.to_string(), int(self._client.session_timeout)

@@ -49,7 +49,7 @@ _DELETED: Final = ("BadNodeIdUnknown", "BadNodeIdInvalid", "BadObjectDeleted")
 _OF_THE_MACHINE: Final = ("BadSensorFailure", "BadOutOfRange", "BadWaitingForInitialData")  # such a tag can be read
 
 
-def open_device(row: InputRow, data_dir: Path, resumes: bool, since: int) -> "OpcUa":
+def open_device(row: InputRow, data_dir: Path, resumes: bool, since: int) -> OpcUa:
     return OpcUa(row, data_dir, resumes, since)
 
 

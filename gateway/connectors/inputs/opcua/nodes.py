@@ -154,7 +154,7 @@ class Nodes:
             namespace, _, rest = address.partition(";") if address.startswith("ns=") else ("ns=0", "", address)
             # from_string would split a string identifier at its semicolons
             node = ua.NodeId(rest[2:], int(namespace[3:])) if rest.startswith("s=") else ua.NodeId.from_string(address)
-        except (ValueError, ua.UaError):
+        except ValueError, ua.UaError:
             return ua.NodeId()
         is_large = node.NamespaceIndex >= 2**16 or (isinstance(node.Identifier, int) and node.Identifier >= 2**32)
         return ua.NodeId() if is_large else node

@@ -36,7 +36,7 @@ def load(path: Path) -> Saved | None:
         saved = Saved(**json.loads(path.read_bytes()))
     except FileNotFoundError:
         return Saved()
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
     return saved if all(type(value) is type(getattr(Saved(), name)) for name, value in vars(saved).items()) else None
 

@@ -125,7 +125,7 @@ class Connection:
                 await transport.connect(row.timeout / 1000)
                 await transport.send_data(self._protocol.build_setup_communication_request(1, 1, _PDU_WANTED))
                 answer = self._protocol.parse_response(await transport.receive_data())
-        except (TimeoutError, S7TimeoutError):
+        except TimeoutError, S7TimeoutError:
             if transport.has_reached_host:
                 raise _NotAdmittedError(unreachable(TimeoutError())) from None
             raise InputError(unreachable(TimeoutError())) from None
@@ -203,7 +203,7 @@ class Connection:
                 await self._transport.send_data(request)
                 while mismatch := _mismatch(request, answer := await self._transport.receive_data()):
                     self._unfit.note_foreign(mismatch)
-        except (TimeoutError, S7TimeoutError):
+        except TimeoutError, S7TimeoutError:
             raise InputError(f"{self._unfit.note_timeout()} within {timeout_s:g} s") from None
         except S7Error:
             raise InputError("the connection was lost") from None

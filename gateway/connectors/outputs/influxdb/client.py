@@ -382,7 +382,7 @@ class InfluxDb:
                 raise _UnreadableError(printable_reason(str(result["error"]), self._row))
             series = result.get("series", ())
             return [dict(zip(table["columns"], row, strict=True)) for table in series for row in table["values"]]
-        except (LookupError, TypeError, ValueError, AttributeError):
+        except LookupError, TypeError, ValueError, AttributeError:
             raise _UnreadableError("the server does not answer InfluxQL") from None
 
 

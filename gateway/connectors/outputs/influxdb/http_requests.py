@@ -64,7 +64,7 @@ class Answer(NamedTuple):
     def document(self) -> dict[str, Any]:
         try:
             document = json.loads(self.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {}
         return document if isinstance(document, dict) else {}
 

@@ -34,7 +34,7 @@ class Names:
     def _own(self, suffix: str) -> str:
         return quoted_table(f"{self._prefix}_{suffix}")
 
-    def at_home(self) -> "Names":
+    def at_home(self) -> Names:
         """Return the names with HOME as their schema, for the body of a function."""
         return Names(HOME.strip('"') + "." + self._table)
 

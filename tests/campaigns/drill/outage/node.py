@@ -34,7 +34,7 @@ def values(count: int, metrics: int) -> dict[str, Value]:
 class Link(asyncio.Protocol):
     """One connection of a node. It decodes incoming packets and sends raw bytes."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         self.node = node
         self.data = bytearray()
         self.room = asyncio.Event()

@@ -84,7 +84,7 @@ class Logix:
             try:
                 header = await reader.readexactly(24)
                 body = await reader.readexactly(struct.unpack_from("<H", header, 2)[0])
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 break
             if header[0] == 0x66:
                 break

@@ -69,7 +69,7 @@ class Outgoing:
         self.wire = Written()
         self.sending.connected(self.wire, peer, present)
 
-    async def send(self, qos: int = 1, payload: bytes = b"x", retain: bool = False) -> "asyncio.Future[int]":
+    async def send(self, qos: int = 1, payload: bytes = b"x", retain: bool = False) -> asyncio.Future[int]:
         return await self.sending.publish("t", payload, qos, retain, None)
 
 

@@ -62,7 +62,7 @@ class Bench:
         self.transport = BrokerTransport(20, 3600)
         self.dispatcher = Dispatcher(self.wanted, self.transport, path / "j", RETRY_COUNT, 5)
 
-    async def __aenter__(self) -> "Bench":
+    async def __aenter__(self) -> Bench:
         self.server = await asyncio.start_server(self.script.serve, "127.0.0.1", 0)
         port = self.server.sockets[0].getsockname()[1]
         self.client = Client(

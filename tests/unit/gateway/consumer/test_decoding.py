@@ -37,7 +37,7 @@ class Model:
         self.press = press
 
     @classmethod
-    def model_validate_json(cls, payload: bytes) -> "Model":
+    def model_validate_json(cls, payload: bytes) -> Model:
         said = json.loads(payload)
         if "press" not in said:
             raise ValueError("press: Field required")

@@ -18,7 +18,7 @@ from tests.support.process.waiting import wait_for
 pytestmark = pytest.mark.slow
 
 
-def start(*sets: str) -> "subprocess.Popen[str]":
+def start(*sets: str) -> subprocess.Popen[str]:
     line = [sys.executable, "-P", "-m", "gateway.web.main", json.dumps([None, sets, []])]
     environment = {**os.environ, "PYTHONPATH": str(gateway_root())}
     return subprocess.Popen(line, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment)

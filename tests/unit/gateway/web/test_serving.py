@@ -51,7 +51,7 @@ class Running:
         self.serving = Serving(given, app, Log(self.text))
         self.stopping = asyncio.Event()
 
-    async def __aenter__(self) -> "Running":
+    async def __aenter__(self) -> Running:
         self.task = asyncio.create_task(self.serving.run(self.stopping))
         return self
 

@@ -60,7 +60,7 @@ class StreamReplayRig:
         self.node.advance(T0)
         return self.sent()
 
-    def after_delivery(self) -> "StreamReplayRig":
+    def after_delivery(self) -> StreamReplayRig:
         """Deliver everything so far, let the replay window pass, and lose the link."""
         self.node.start(0, T0)
         self.catch_up()

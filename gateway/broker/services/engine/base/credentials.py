@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
+lazy from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
 from gateway.broker.net.tls import TlsError, trusting
 from gateway.broker.net.tls_files import load_identity
 from gateway.broker.services.engine.base.protocol import EngineRefused
@@ -75,8 +77,6 @@ def _named(key: str, path: Path | None) -> Iterator[Path | None]:
 
 def _credentials(text: str) -> tuple[str, Callable[[str], bytes]]:
     """Return the token of a NATS .creds file, and a signer for its Ed25519 seed. Raises ValueError."""
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-
     token = _between(text, "NATS USER JWT")
     seed = _between(text, "USER NKEY SEED")
     try:

@@ -39,7 +39,7 @@ Numbered = tuple[int, EngineRecord]
 class PendingBatch(NamedTuple):
     """An inflight batch; ``last`` is the number of its last record."""
 
-    sent: "asyncio.Future[object]"
+    sent: asyncio.Future[object]
     last: int
     records: int
     ahead: bool
@@ -204,11 +204,11 @@ async def _check_login(options: KafkaOptions) -> None:
             return
         except SaslAuthenticationFailed as e:
             raise EngineRefused(f"{host}:{port}: {e}") from e
-        except (KafkaError, OSError, TimeoutError):
+        except KafkaError, OSError, TimeoutError:
             continue
 
 
-def _retrieve_exception(sent: "asyncio.Future[object]") -> None:
+def _retrieve_exception(sent: asyncio.Future[object]) -> None:
     """Retrieve the exception of a future that may have no waiter left."""
     if not sent.cancelled():
         sent.exception()

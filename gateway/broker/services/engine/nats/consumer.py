@@ -92,7 +92,7 @@ class Consumers:
         for cursor in self._cursors:
             cursor.wake()
 
-    async def enter(self, cursor: "NatsCursor") -> str:
+    async def enter(self, cursor: NatsCursor) -> str:
         """Create a new inbox subject, so that deliveries to earlier inboxes are ignored."""
         await self.leave(cursor)
         connection = self.connection
@@ -104,7 +104,7 @@ class Consumers:
             self._cursors[cursor] = await connection.subscribe(inbox, cb=cursor.heard, pending_bytes_limit=0)
         return inbox
 
-    async def leave(self, cursor: "NatsCursor") -> None:
+    async def leave(self, cursor: NatsCursor) -> None:
         heard = self._cursors.pop(cursor, None)
         if heard is not None:
             with contextlib.suppress(OSError, nats.errors.Error):

@@ -23,9 +23,7 @@ _LOCK_PAGE: Final = 0x40000000 // PAGE_BYTES + 1
 _DEPTH_MAX: Final = 20
 
 
-def each_leaf(
-    copy: Path, roots: dict[int, str], unmapped: int = 0
-) -> Generator[tuple[str, sqlite3.Connection], None, None]:
+def each_leaf(copy: Path, roots: dict[int, str], unmapped: int = 0) -> Generator[tuple[str, sqlite3.Connection]]:
     """Yield (table, connection) for every leaf page below the given roots; in that connection the table consists of
     that one leaf.
 

@@ -61,7 +61,7 @@ def raise_if_unreadable(error: sqlite3.Error) -> None:
         raise ReadError(number) from error
 
 
-def retrying(action: Callable[[], T]) -> T:
+def retrying[T](action: Callable[[], T]) -> T:
     """Repeat the action after read errors. Raises ReadError after RETRY_S."""
     deadline = None
     while True:

@@ -21,7 +21,7 @@ class InMemory(memory_output.Database, contextlib.ExitStack):
         memory_output.Database.__init__(self)
         contextlib.ExitStack.__init__(self)
 
-    def open_connections(self, row: OutputRow, _gateway_name: str) -> list["InMemory"]:
+    def open_connections(self, row: OutputRow, _gateway_name: str) -> list[InMemory]:
         return [self] * row.connections
 
     def set_running(self, is_up: bool) -> None:

@@ -111,7 +111,7 @@ class _Counting(int):
 
 @final
 class ScaledLimits(contextlib.ExitStack):
-    def __enter__(self) -> "ScaledLimits":
+    def __enter__(self) -> ScaledLimits:
         self._sizes = {limit: _Counting(limit.size) for limit in LIMITS}
         for limit, size in self._sizes.items():
             self._replace(limit.constant, size)

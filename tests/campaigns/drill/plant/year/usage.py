@@ -48,7 +48,7 @@ class Usage:
         """Of the memory, the lowest sample counts: a leak raises it, and a passing backlog does not."""
         return {name: round(mean(days)) for name, days in self._days.items()} | {"bytes of memory": min(self._memory)}
 
-    def require_as_in(self, earlier: "Usage") -> None:
+    def require_as_in(self, earlier: Usage) -> None:
         for name, before in earlier.figures().items():
             now = self.figures()[name]
             assert abs(now - before) <= TOLERANCE * before, f"{before:,} {name} have become {now:,}"

@@ -118,7 +118,7 @@ class Works(contextlib.ExitStack):
             self.notices.append(json.loads(body))
         return ""
 
-    def add(self, kind: "type[M]", name: str, expected: str = IN_SHIFTS) -> M:
+    def add(self, kind: type[M], name: str, expected: str = IN_SHIFTS) -> M:
         password = json.loads(self.type(f"user add {name} --role device --generate --json").out)["password"]
         machine = self.machines[name] = kind(self.network, name, self.port, self.facts, self.board)
         machine.password = password

@@ -33,7 +33,7 @@ class Medium:
     def ancestors(self) -> set[int | None]:
         return {self.base, *self.history} - {None}
 
-    def is_related(self, other: "Medium") -> bool:
+    def is_related(self, other: Medium) -> bool:
         if self.current is None or other.current is None:
             return True
         return bool({self.current, *self.ancestors()} & {other.current, *other.ancestors()})
@@ -48,7 +48,7 @@ class Drbd:
     is_attached: bool = True
     is_primary: bool = False
     discards: bool = False
-    peer: "Drbd | None" = None
+    peer: Drbd | None = None
     peer_disk: Disk = Disk.NONE
     peer_is_primary: bool = False
     patience_s: float = 0
@@ -63,7 +63,7 @@ class Drbd:
     def mirror(self) -> Mirror:
         return Mirror(self.link, self.disk, self.peer_disk, self.peer_is_primary)
 
-    def is_joined_with(self, other: "Drbd") -> bool:
+    def is_joined_with(self, other: Drbd) -> bool:
         return self.peer is other and other.peer is self
 
     def connect(self, discards: bool) -> bool:

@@ -17,7 +17,7 @@ Work = Generator[None, None, bool]  # yields once per tick, and returns whether 
 
 
 class Box:
-    def __init__(self, letter: str, pair: "Pair") -> None:
+    def __init__(self, letter: str, pair: Pair) -> None:
         self.letter, self.pair = letter, pair
         self.drbd = Drbd(Medium())
         self.has_cable = True
@@ -44,7 +44,7 @@ class Box:
         self.is_on = self.kernel_runs = self.programs_run = True
 
     @property
-    def other(self) -> "Box":
+    def other(self) -> Box:
         return self.pair.boxes["b" if self.letter == "a" else "a"]
 
     @property

@@ -60,7 +60,7 @@ class Side(asyncio.Protocol):
         self.lost = True
         self.changed.set()
 
-    async def until(self, true: Callable[["Side"], bool]) -> None:
+    async def until(self, true: Callable[[Side], bool]) -> None:
         async with asyncio.timeout(WAIT_S):
             while not true(self):
                 self.changed.clear()
@@ -113,18 +113,18 @@ def request(protocol: str = "mqtt", *lines: str, method: str = "GET", version: s
 class Raw:
     """A raw-byte WebSocket client. All instances are closed at the end of a test."""
 
-    all: ClassVar[list["Raw"]] = []
+    all: ClassVar[list[Raw]] = []
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
         self.all.append(self)
 
     @classmethod
-    async def connect(cls, port: int) -> "Raw":
+    async def connect(cls, port: int) -> Raw:
         return cls(*await asyncio.open_connection("127.0.0.1", port))
 
     @classmethod
-    async def open(cls, port: int) -> "Raw":
+    async def open(cls, port: int) -> Raw:
         raw = await cls.connect(port)
         assert (await raw.ask(request())).startswith("HTTP/1.1 101 ")
         return raw

@@ -75,7 +75,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
         yield started
 
 
-def started(broker: Broker, path: Path, *options: str) -> "subprocess.Popen[str]":
+def started(broker: Broker, path: Path, *options: str) -> subprocess.Popen[str]:
     (path / "con.py").write_text(PROGRAM.format(port=broker.port, name=path.name))
     environment = broker.environment()
     return subprocess.Popen(

@@ -6,7 +6,7 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.features.conversion.rules_in_force import Rules, rules_of_ends
 from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.series import last_rows
-from gateway.broker.services.series.end_messages import ends_after_retirement, input_payloads, messages_for
+from gateway.broker.services.series.end_messages import ends_after_retirement, input_payloads, messages_for_ends
 from gateway.broker.services.series.last_rows import LastRows
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES
 
@@ -26,7 +26,7 @@ def rows_of(*messages):
 
 def test_many_long_names_end_in_several_messages_and_only_once():
     values = stored("m", {f"{'𝄞' * 200}{number}": 1 for number in range(60)})
-    messages = list(messages_for(ends_after_retirement(rows_of(values), NOW + 1000, NO_SOURCES)))
+    messages = list(messages_for_ends(ends_after_retirement(rows_of(values), NOW + 1000, NO_SOURCES)))
     ended = rows_of(values, *(stored(topic, payload, NOW + 2000, props) for topic, payload, props in messages))
     assert len(messages) > 1
     assert [last.has_ended for last in ended.found.values()] == [True] * 60

@@ -32,7 +32,7 @@ async def start() -> AsyncIterator[Start]:
             async def one(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                 try:
                     await serve(reader, writer)
-                except (ConnectionError, asyncio.IncompleteReadError):
+                except ConnectionError, asyncio.IncompleteReadError:
                     pass
                 finally:
                     writer.close()
