@@ -32,7 +32,8 @@ def make(folder):
             for payload in LAST_PAYLOADS:
                 plc.publish_done(PANEL_TOPIC, payload, qos=1)
             gateway.broker.kill9()
-    (folder / "data/control.sock").unlink()  # which cannot be copied
+    for path in folder.glob("data/*.sock"):
+        path.unlink()  # a socket cannot be copied
     (folder / RECORD).write_text(json.dumps(record))
 
 

@@ -8,8 +8,9 @@ from collections.abc import Callable
 from typing import Annotated, Any, Final
 
 from gateway import __version__
+from gateway.broker_access import control_client
 from gateway.common.auth.tokens import ADMIN, OPERATOR
-from gateway.common.control import commands
+from gateway.common.control import commands, stacks
 from gateway.common.errors import UsageError
 from gateway.common.installation import audit_log as audit
 from gateway.common.installation import pair, privileged
@@ -26,6 +27,7 @@ from gateway.manage.operations import acl, broker, certificates, machine, nodes,
 
 UNITS: Final = ("gateway", "update", "provision", "backup", "network", "pair", "kernel", "all")
 LINES_MAX: Final = privileged.LOG_LINES_MAX
+_STACKS_S: Final = 5.0
 _PRIORITIES: Final = {"error": 3, "warning": 4, "info": 6, "debug": 7}
 _REPORTS: Final = {
     "status": broker.status,
@@ -88,6 +90,7 @@ def bundle(gateway: Gateway) -> Download:
             archive.writestr(f"{name}.json", json.dumps(value, indent=1))
 
         add("version", lambda: {"version": __version__, "hostname": socket.gethostname()})
+        add("stacks", lambda: _stacks(gateway))  # early, before the watchdog ends a broker that hangs
         for name, report in _REPORTS.items():
             add(name, lambda report=report: report.run(gateway, {}))  # type: ignore[misc]
         add("settings", lambda: list(as_toml(gateway.settings)))
@@ -97,6 +100,10 @@ def bundle(gateway: Gateway) -> Download:
             add("pair", pair.read_status)
             add("pair-logs", lambda: _masked_logs(gateway, "pair", 1000))
     return Download(f"{socket.gethostname()}-support.zip", iter([content.getvalue()]), content.tell())
+
+
+def _stacks(gateway: Gateway) -> stacks.Stacks:
+    return control_client.ask(gateway.data_dir / stacks.SOCKET, stacks.stacks.call(), _STACKS_S)
 
 
 def _has_journal() -> bool:

@@ -98,7 +98,8 @@ def test_destroyed_block_loses_only_the_messages_stored_in_it(tmp_path: Path, st
         sent = populate(broker)
         wait_for(lambda: status(broker)["queue"]["messages"] == sum(map(len, sent.queues.values())), "all are queued")
         getattr(broker, stop)()
-    (base / "control.sock").unlink(missing_ok=True)
+    for socket in base.glob("*.sock"):
+        socket.unlink()
     at_risk, failures = risks(base, tmp_path / "scratch"), []
     blocks = blocks_of(base, chance)
     for name, block in blocks if format == "auto" or BLOCKS == "all" else blocks[:1]:
