@@ -10,7 +10,7 @@ from gateway.appliance.updates.bundle import BundleError
 from gateway.appliance.updates.update_history import read_history, release_numbers
 from gateway.common.installation.slots import Appliance, other
 
-MINIMUM: Final = "0.9.0"
+MINIMUM: Final = "0.10.0"
 
 
 def is_supported(version: str) -> bool:

@@ -51,8 +51,8 @@ def test_locked_gateway_takes_updates_but_no_other_publisher(gateway, forebay, t
         ("update trust stranger/ca.crt --yes", "are locked"),
         (f"update distrust {added['fingerprint']}", "are locked"),
         ("update install alien.raucb", "does not trust the CA"),
-        ("update check old.raucb", "expected 0.9.0 or later"),
-        ("update install old.raucb --no-rollback", "expected 0.9.0 or later"),
+        ("update check old.raucb", "expected 0.10.0 or later"),
+        ("update install old.raucb --no-rollback", "expected 0.10.0 or later"),
         ("update unlock", "only works locally"),
     ):
         code, out, err = run(line)

@@ -31,7 +31,7 @@ def start_trial(root, previous, no_rollback=False):
     (root / TRIAL).touch()
 
 
-@pytest.mark.parametrize("previous", ["0.1.0", "0.8.0"])
+@pytest.mark.parametrize("previous", ["0.1.0", "0.9.0"])
 def test_trial_after_an_old_version_stops_provisioning_and_rolls_back(root, previous):
     start_trial(root, previous)
     with pytest.raises(typer.Exit):
@@ -39,11 +39,11 @@ def test_trial_after_an_old_version_stops_provisioning_and_rolls_back(root, prev
     assert (root / REFUSED).exists() and command.reboot.called
     assert boot_next(root, "third") == "a"
     last = updates(root).journal.ended[-1]
-    assert last.outcome == ROLLED_BACK and "install 0.9.0 first" in last.reason
+    assert last.outcome == ROLLED_BACK and "install 0.10.0 first" in last.reason
 
 
 def test_trial_is_refused_again_if_its_rollback_has_failed(root):
-    start_trial(root, "0.8.0")
+    start_trial(root, "0.9.0")
     with mock.patch("gateway.appliance.updates.update_steps.writable", autospec=True, side_effect=OSError("read-only")):
         with pytest.raises(UpdateError, match="read-only"):
             command._leave_if_refused(root)
@@ -54,7 +54,7 @@ def test_trial_is_refused_again_if_its_rollback_has_failed(root):
     assert boot_next(root, "fourth") == "a"
 
 
-@pytest.mark.parametrize(("previous", "no_rollback"), [("0.9.0", False), ("0.10.0", False), ("0.8.0", True)])
+@pytest.mark.parametrize(("previous", "no_rollback"), [("0.10.0", False), ("0.11.0", False), ("0.9.0", True)])
 def test_other_trials_go_on(root, previous, no_rollback):
     start_trial(root, previous, no_rollback)
     command._leave_if_refused(root)
@@ -62,14 +62,14 @@ def test_other_trials_go_on(root, previous, no_rollback):
 
 
 def test_old_version_is_neither_installed_nor_rolled_back_to(root):
-    start_trial(root, "0.8.0", no_rollback=True)
+    start_trial(root, "0.9.0", no_rollback=True)
     updates(root).confirm(healthy)
-    with pytest.raises(UpdateError, match=r"expected 0\.9\.0 or later"):
+    with pytest.raises(UpdateError, match=r"expected 0\.10\.0 or later"):
         Updater(root).rollback(1)
     assert boot_next(root, "third") == "b"
 
-    bundle = mock.Mock(spec=Bundle, compatible="forebay-test", holds=Version("0.8.0", 4, 3))
-    with pytest.raises(BundleError, match=r"expected 0\.9\.0 or later"):
+    bundle = mock.Mock(spec=Bundle, compatible="forebay-test", holds=Version("0.9.0", 4, 3))
+    with pytest.raises(BundleError, match=r"expected 0\.10\.0 or later"):
         updates(root).require_fit(bundle, 1, no_rollback=True)
-    bundle.holds = Version("0.9.0", 4, 3)
+    bundle.holds = Version("0.10.0", 4, 3)
     updates(root).require_fit(bundle, 1, no_rollback=False)
