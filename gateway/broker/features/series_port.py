@@ -17,7 +17,7 @@ from gateway.broker.features.conversion.receivers import leads_to_gateway, recei
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.tied_series import tie_source
 from gateway.broker.features.uplink.state import uplinks_of
-from gateway.common.base.carried_decisions import encode_hints, encode_line
+from gateway.common.base.carried_decisions import encode_hints
 from gateway.common.base.source_tags import SPARKPLUG
 from gateway.values.model import Value
 
@@ -119,11 +119,9 @@ class SeriesPort:
     def publish_to_values(self, topic: str, payload: bytes, props: bytes, receivers: list[str], now: int) -> None:
         """Queue a message only for those of the ``receivers`` that take this topic as values, or pass it on."""
         core = self._core
-        allowed, line = conversion_of(core).line_series.own_rows(topic, receivers)
+        allowed = conversion_of(core).line_series.own_rows(topic, receivers)
         if receivers and not allowed:
             return
-        if line is not None:
-            props += encode_line(line.pack())
         whole = route_of(core, topic)
         route = Route(whole.topic, topic, whole.generation)
         route.durable_targets = [

@@ -18,8 +18,6 @@ from gateway.broker.store.admin.history_files import ENDING, MANIFEST
 
 _BYTES_MAX: Final = 4 << 20
 _NAME_DIGITS: Final = 18
-# After a rollback, a manifest without these fields would count as damaged, and the history might be turned off.
-_UNUSED_FIELDS: Final = {"is_default": True, "keeps_legacy": False}
 
 
 class FileEntry(NamedTuple):
@@ -49,7 +47,7 @@ class Manifest:
         return clock
 
     def pack(self) -> bytes:
-        content = index.to_json({"version": VERSION, **_UNUSED_FIELDS, **vars(self)})
+        content = index.to_json({"version": VERSION, **vars(self)})
         return b"%08x\n%b" % (crc32(content), content)
 
 

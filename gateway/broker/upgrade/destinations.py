@@ -2,7 +2,7 @@
 
 ``gateway.common.settings.earlier_settings`` says what a shape is. The record is in the store, so it follows each backup
 and restore. A file beside the store has a copy, which is read with the settings. The earlier releases ignore the
-record, so it is extended whenever one of them was the last to run the store, as after a rollback.
+record, so it is extended if one of them was the last to run the store.
 """
 
 import json
@@ -36,7 +36,7 @@ _LINK_KEYS: Final = ("libpq_url", "strict_link")
 def stamp_rows(settings: Settings, stored: str, wall_ms: int) -> dict[str, int | str]:
     """Return the metadata to save with each clock stamp. ``stored`` is the result of ``stored_record`` at the start.
 
-    The record also names the destinations that have today's shape, so that they keep it over a rollback.
+    The record also names the destinations that have today's shape, so that none is taken for an earlier one.
     """
     served: Shapes = {table: {row.name: {} for row in getattr(settings, table)} for table in SHAPE_KEYS}
     record = json.dumps({table: rows | settings.kept_shapes.get(table, {}) for table, rows in served.items()})

@@ -1,7 +1,7 @@
 """Let each device go on publishing on the other machines' topics that it has used under 0.9.0 or an earlier release.
 
 Those releases let a device publish anywhere. The machine watch has stored who sends on which topic. Each sender whom
-the ownership of topics would now refuse gets an ACL rule, which adds nothing to its rights after a rollback.
+the ownership of topics would now refuse gets an ACL rule.
 
 An anonymous client is now a device on a network, so each of its stored subscriptions gets a rule too.
 """

@@ -15,7 +15,7 @@ from gateway.common.base.store_batch import Batch
 
 
 def raise_format(connection: sqlite3.Connection, data_dir: Path) -> None:
-    """Do both in one step: the merge writes rows of format 5, and in that format 0.9.0 would never merge the log."""
+    """Do both in one step: the merge writes rows of format 5, and no other format may have such rows."""
     _schema, min_reader = versions(connection)
     if min_reader < JOURNALED:
         connection.execute("UPDATE meta SET value = ? WHERE key = ?", (JOURNALED, KEY_MIN_READER))

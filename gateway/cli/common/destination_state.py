@@ -27,7 +27,7 @@ def state_rows(state: DestinationState | None) -> list[tuple[str, str]]:
         "state": state["state"],
         "cause": state["cause"],
         "next step": state["next_step"],
-        "link": state.get("link"),
+        "link": state["link"],
         "queued": f"{state['queued']} messages",
     }
     return [(label, text) for label, text in rows.items() if text]

@@ -149,7 +149,7 @@ def list_outputs(cli: Invocation) -> None:
         return
     lines = [[row["name"], row["url"], ", ".join(row["topics"]), row["queued"] or 0, _state(row)] for row in found]
     stdout().print(table(("name", "address", "topics", "queued", "state"), lines, right=("queued",)))
-    print_links((row["name"], row.get("link")) for row in found)
+    print_links((row["name"], row["link"]) for row in found)
 
 
 @command(app)
@@ -173,7 +173,7 @@ def show(
         typer.echo(script, nl=False)
         return
     rows: list[tuple[str, object]] = [("state", _state(found))]
-    if link := found.get("link"):
+    if link := found["link"]:
         rows.append(("link", link))
     if status := found["status"]:
         if status["state"] == FAILING and status["error"]:

@@ -49,8 +49,7 @@ def add(
             f"no settings file or running gateway was found: using {gateway.gateway.settings.passwords.absolute()}"
         )
     password_text = f", password {result['password']} (shown only once)" if generate else ""
-    given_role = result.get("role", role)  # a gateway that is not updated yet does not tell it
-    role_text = f"the role {given_role}" if given_role else "no role"
+    role_text = f"the role {result['role']}" if result["role"] else "no role"
     done = f"added with {role_text}" if result["added"] else "password changed"
     cli.say(f"{name}: {done}{password_text}", **result)
 
@@ -77,8 +76,7 @@ def list_users(cli: Invocation) -> None:
     if cli.printed_json(rows):
         return
     for row in rows:
-        is_unrestricted = row.get("unrestricted")  # a gateway that is not updated yet does not tell it
-        rights = "unrestricted" if is_unrestricted else row["role"]
+        rights = "unrestricted" if row["unrestricted"] else row["role"]
         typer.echo(f"{row['user']} ({rights})" if rights else row["user"])
 
 

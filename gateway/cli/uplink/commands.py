@@ -61,7 +61,7 @@ def check_uplink(
     if as_json:
         typer.echo(json_text(results, indent=2))
     for result in () if as_json else results:
-        typer.echo(f"{result['address']} ({link})" if (link := result.get("link")) else result["address"])
+        typer.echo(f"{result['address']} ({link})" if (link := result["link"]) else result["address"])
         for step in result["steps"]:
             typer.echo(f"  {step['step']:<10} ok      {shown(step['result'])}")
         if not result["works"]:
@@ -104,7 +104,7 @@ def list_uplinks(cli: Invocation) -> None:
             lines.append(_sparkplug_cells(sparkplug))
     numbers = ("queued", "bytes waiting", "in flight", "rate", "empty in", "dropped")
     stdout().print(table(("name", "state", "address", *numbers, "error"), lines, right=numbers))
-    print_links((row["name"], row.get("link")) for row in rows)
+    print_links((row["name"], row["link"]) for row in rows)
 
 
 @command(app)

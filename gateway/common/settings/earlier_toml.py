@@ -32,8 +32,7 @@ _TOKEN: Final = (
 _BLANKS: Final = {"space": " ", "invisible": "", "newline": "\n"}
 _CONSOLE_CODE_PAGES: Final = ("cp437", "cp850", "cp852", "cp866", "cp857", "cp737", "cp775")
 
-# The copy of the last valid settings begins with this mark once the settings file is upgraded. 0.9.0 reads such a copy,
-# and writes it again without the mark, so the step is repeated after a rollback.
+# The copy of the last valid settings begins with this mark once the settings file is upgraded.
 UPGRADED: Final = codecs.BOM_UTF8
 
 

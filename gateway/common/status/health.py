@@ -50,4 +50,3 @@ class HealthFacts(TypedDict):
 
     alarms: list[ProblemRow]  # what the broker's own checks have found, also before its alarm
     source_names: dict[str, str]  # of the renamed sources, by login
-    takes_survey: bool  # constant; without it, a command that is one release behind raises no alarms

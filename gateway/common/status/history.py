@@ -58,6 +58,3 @@ class HistoryStatus(TypedDict):
     moving: bool  # some of it is still in the queue's log
     cut_short: bool  # it is full, and has deleted messages within ``wanted_s``
     wanted_s: int | None  # application_log.keep_age
-    # These two are constant. A command that is one release behind the gateway fails without them.
-    offered: bool
-    without: list[str]

@@ -8,7 +8,6 @@ from typing import Final
 
 from mypy_extensions import i64
 
-from gateway.broker.core.log.arrival import claimed_time
 from gateway.broker.core.log.group_commit import pack_targets
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.line_names import LineNames
@@ -35,7 +34,6 @@ from gateway.common.base.line_marks import RELAYED_BY, unpack_mark
 from gateway.common.base.series_ends import is_valid_mark
 from gateway.common.base.stamp import LINE_VALUES
 
-CLOCKS_DIFFER_MS: Final = 2000  # by which a live message may seem late, if only its time tells how long it has waited
 _RELAYED_CHARS_MAX: Final = 200
 
 
@@ -45,19 +43,11 @@ def take(core: Core, connection: Connection, route: Route, sent_props: bytes, me
     if session is None or route.is_blocked or route.is_command or route.is_line_state:
         return
     if not stamping.trusted:
-        stamping.waited_ms = _waited_ms(connection, sent_props, message)
+        stamping.waited_ms = waited_in(sent_props)
     else:
         _mark(core, connection, core.state(LineNames).of(session.user), route, sent_props, message, now)
     if len(ends_in(message.props)) == 0:
         prefixed.name_metrics(core, connection, route.name, sent_props, message)
-
-
-def _waited_ms(connection: Connection, sent_props: bytes, message: Message) -> int:
-    if connection.stamping.peer_knows_lines:
-        return waited_in(sent_props)
-    claimed = claimed_time(sent_props)
-    waited: int = message.arrived_utc - claimed
-    return waited if claimed > 0 and waited > CLOCKS_DIFFER_MS else 0
 
 
 def _mark(

@@ -30,12 +30,12 @@ def _login_of(line: str) -> str:
 @final
 class _Senders:
     def __init__(self) -> None:
-        self.sends_rules: dict[str, bool] = {}  # by the name of the line
+        self.lines: set[str] = set()  # their names
         self.earlier: list[str] = []  # the lines that were admitted before the upgrade, if it is an earlier source
         self.has_local: bool = False  # a client that is no line has sent on it in this run
 
     def pack(self) -> bytes:
-        return json.dumps([self.sends_rules, self.earlier]).encode()
+        return json.dumps([dict.fromkeys(sorted(self.lines), True), self.earlier]).encode()
 
 
 @final
@@ -66,13 +66,13 @@ class LineSeries:
     def _load_row(self, source: str, data: bytes) -> None:
         senders = _Senders()
         try:
-            sends_rules, earlier = json.loads(data)
-            senders.sends_rules = {str(line): bool(flag) for line, flag in sends_rules.items()}
+            lines, earlier = json.loads(data)
+            senders.lines = {str(line) for line in lines}
             senders.earlier = [str(line) for line in earlier]
-        except ValueError, TypeError, AttributeError:
+        except ValueError, TypeError:
             return
         self.by_source[source] = senders
-        self._logins.update(_login_of(line) for line in senders.sends_rules)
+        self._logins.update(_login_of(line) for line in senders.lines)
 
     def mark(self, topic: str, login: str, line: str, sends_rules: bool) -> LineMark:
         """Note a message that the ``login`` has brought from a line, and return its mark."""
@@ -83,24 +83,20 @@ class LineSeries:
             if len(self.by_source) >= SOURCES_MAX:
                 return LineMark(line, sends_rules, [])
             self.by_source[source] = senders
-        is_known = senders.sends_rules.get(line) == sends_rules
-        if not is_known:
-            self._add(source, senders, topic, login, line, sends_rules)
-        return self._mark_of(senders, line, sends_rules)
+        if line not in senders.lines:
+            self._add(source, senders, topic, login, line)
+        return LineMark(line, sends_rules, self.earlier_receivers if senders.earlier == [line] else [])
 
-    def _add(self, source: str, senders: _Senders, topic: str, login: str, line: str, sends_rules: bool) -> None:
+    def _add(self, source: str, senders: _Senders, topic: str, login: str, line: str) -> None:
         before = senders.pack()
         self._logins.add(login)
-        if line in senders.sends_rules or len(senders.sends_rules) < LINES_MAX:
-            senders.sends_rules[line] = sends_rules
+        if len(senders.lines) < LINES_MAX:
+            senders.lines.add(line)
         may_be_earlier = login in self._earlier_lines and line not in senders.earlier and len(senders.earlier) < 2
         if may_be_earlier and self._earlier_sources.positions_for(topic):
             senders.earlier.append(line)
         if senders.pack() != before:
             self.unsaved[ROW_PREFIX + source] = senders.pack()
-
-    def _mark_of(self, senders: _Senders, line: str, sends_rules: bool) -> LineMark:
-        return LineMark(line, sends_rules, self.earlier_receivers if senders.earlier == [line] else [])
 
     def forget_dismissed(self, admitted: set[str]) -> None:
         """A source stays known if two earlier lines have collided in it, so that neither gets its series back."""
@@ -108,10 +104,10 @@ class LineSeries:
             return
         self._logins &= admitted
         for source, senders in list(self.by_source.items()):
-            staying = {line: flag for line, flag in senders.sends_rules.items() if _login_of(line) in admitted}
-            if len(staying) == len(senders.sends_rules):
+            staying = {line for line in senders.lines if _login_of(line) in admitted}
+            if len(staying) == len(senders.lines):
                 continue
-            senders.sends_rules = staying
+            senders.lines = staying
             if staying or len(senders.earlier) > 1:
                 self.unsaved[ROW_PREFIX + source] = senders.pack()
             else:
@@ -121,35 +117,30 @@ class LineSeries:
     def is_shared(self, topic: str) -> bool:
         """Tell whether several lines may send on a topic's source."""
         senders = self.by_source.get(source_of(topic))
-        return senders is None or len(senders.sends_rules) > 1
+        return senders is None or len(senders.lines) > 1
 
     def is_read_by_lines(self, topic: str) -> bool:
         """Tell whether only lines send on a topic's source, and none of this gateway's tags applies to it."""
         senders = self.by_source.get(source_of(topic))
         if senders is None or senders.has_local or len(senders.earlier) == 1:
             return False
-        return len(senders.sends_rules) > 0 and all(senders.sends_rules.values())
+        return len(senders.lines) > 0
 
     def note_local(self, topic: str) -> None:
         senders = self.by_source.get(source_of(topic))
         if senders is not None:
             senders.has_local = True
 
-    def own_rows(self, topic: str, receivers: list[str]) -> tuple[list[str], LineMark | None]:
-        """Return which of the receivers get a row that this gateway makes for a topic, and the mark that it needs.
+    def own_rows(self, topic: str, receivers: list[str]) -> list[str]:
+        """Return which of the receivers get a row that this gateway makes for a topic, such as the end of a series.
 
-        Such a row, as the end of a series, is the line's business if the line sends its rules. For several lines,
-        this gateway could not tell whose series it belongs to.
+        A line makes such rows itself, except for the destinations that keep an earlier source.
         """
         senders = self.by_source.get(source_of(topic))
-        if senders is None or senders.has_local or not senders.sends_rules:
-            return receivers, None
-        if len(senders.sends_rules) == 1:
-            line, sends_rules = next(iter(senders.sends_rules.items()))
-            if not sends_rules:
-                return receivers, self._mark_of(senders, line, sends_rules)
+        if senders is None or senders.has_local or not senders.lines:
+            return receivers
         is_kept = len(senders.earlier) == 1
-        return [receiver for receiver in receivers if is_kept and receiver in self.earlier_receivers], None
+        return [receiver for receiver in receivers if is_kept and receiver in self.earlier_receivers]
 
     def take_unsaved(self) -> dict[str, bytes | None]:
         rows, self.unsaved = self.unsaved, {}

@@ -217,7 +217,6 @@ class Alarms(Service):
         return {
             "alarms": [found.as_row() for found in self._conditions.problems() if not found.problem.surveyed],
             "source_names": self._conditions.source_names,
-            "takes_survey": True,
         }
 
     def _take_survey(self, request: Request) -> None:

@@ -17,10 +17,6 @@ def test_every_field_returns_unless_a_byte_has_changed(tmp_path, flag):
     assert read_manifest(tmp_path) is None
 
 
-def test_manifest_has_the_fields_that_a_rollback_needs():
-    assert b'"is_default":true,"keeps_legacy":false' in Manifest().pack()
-
-
 def test_foreign_files_are_not_history(tmp_path):
     for name in ("7.fbh", "x" * 18 + ".fbh", "1" * 18 + ".bak", path_of(tmp_path, 5).name):
         (tmp_path / name).touch()

@@ -20,7 +20,6 @@ def test_summary_explains_only_a_short_reach_and_lists_the_latest_holes():
         "limited_by": "erased",
         "stopped_by": None,
         "holes": [],
-        "without": [],
     }
     assert (lines(history), brief(history)) == (
         ["keeps the last 1 d 0 h for resends, 2.0 KiB"],

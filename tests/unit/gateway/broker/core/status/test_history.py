@@ -39,8 +39,6 @@ def test_history_that_is_stopped_and_too_short():
         "moving": True,
         "cut_short": True,
         "wanted_s": 61,
-        "offered": False,
-        "without": [],
     }
     assert not status(core, START + 1000)["cut_short"]
     with_fields(history, on=False, is_full=False)

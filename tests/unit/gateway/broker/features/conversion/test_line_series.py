@@ -40,14 +40,16 @@ def test_the_central_gateway_ends_only_the_series_that_no_line_ends():
     series, receivers = upgraded(), ["db", "added"]
     series.mark("spBv1.0/g/NBIRTH/e", "a", "a", True)
     series.mark("reads/itself", "a", "a", True)
-    series.mark("is/older", "b", "b", False)
-    assert series.own_rows("spBv1.0/g/DDATA/e/d", receivers) == (["db"], None)
-    assert series.own_rows("reads/itself", receivers) == ([], None)
-    assert series.own_rows("is/older", receivers)[1].name == "b"
-    series.mark("is/older", "a", "a", False)
-    assert series.own_rows("is/older", receivers) == ([], None)
+    assert series.own_rows("spBv1.0/g/DDATA/e/d", receivers) == ["db"]
+    assert series.own_rows("reads/itself", receivers) == []
     series.note_local("reads/itself")
-    assert series.own_rows("reads/itself", receivers) == series.own_rows("own", receivers) == (receivers, None)
+    assert series.own_rows("reads/itself", receivers) == series.own_rows("own", receivers) == receivers
+
+
+def test_row_of_a_source_has_the_form_that_a_rollback_reads():
+    series = upgraded([(line_series.ROW_PREFIX + "old/oven", b'[{"a": false}, ["a"]]')])
+    series.mark("old/oven", "b", "b", True)
+    assert series.take_unsaved() == {line_series.ROW_PREFIX + "old/oven": b'[{"a": true, "b": true}, ["a", "b"]]'}
 
 
 def test_series_of_a_dismissed_line_are_the_central_gateways_again():
@@ -56,7 +58,7 @@ def test_series_of_a_dismissed_line_are_the_central_gateways_again():
         series.mark(topic, line[0], line, True)
     series = upgraded(series.take_unsaved().items())
     series.forget_dismissed({"b"})
-    assert [series.own_rows(topic, ["db"])[0] for topic in ("own", "shared")] == [["db"], []]
+    assert [series.own_rows(topic, ["db"]) for topic in ("own", "shared")] == [["db"], []]
     assert series.take_unsaved()[line_series.ROW_PREFIX + "own"] is None and not series.is_shared("shared")
 
 
@@ -65,7 +67,7 @@ def test_lines_get_their_names_beyond_the_limits():
     marks = [series.mark(str(number), "a", "a", True) for number in range(line_series.SOURCES_MAX + 1)]
     marks += [series.mark("0", "a", f"a:{number}", True) for number in range(line_series.LINES_MAX)]
     assert (len(series.by_source), marks[-1].name) == (line_series.SOURCES_MAX, f"a:{line_series.LINES_MAX - 1}")
-    assert len(series.by_source["0"].sends_rules) == line_series.LINES_MAX
+    assert len(series.by_source["0"].lines) == line_series.LINES_MAX
 
 
 def test_rules_arrive_whole_and_a_moved_series_gets_the_uplinks_prefix():
