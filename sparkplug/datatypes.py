@@ -14,9 +14,9 @@ from sparkplug.model import PayloadError
 
 __all__ = ["DataType"]
 
-Wire = int | float | bool | str | bytes
-Read = Callable[[Any], Any] | None
-Write = Callable[[Any], Any]
+type Wire = int | float | bool | str | bytes
+type Read = Callable[[Any], Any] | None
+type Write = Callable[[Any], Any]
 
 
 class DataType(IntEnum):

@@ -8,7 +8,6 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from enum import Enum, auto
-from types import MappingProxyType
 from typing import Final, final
 
 from sparkplug import state
@@ -291,7 +290,7 @@ class EdgeNode:
             )
 
     def _define(
-        self, source: Source, metrics: Iterable[Metric], aliases: Mapping[str, int | None] = MappingProxyType({})
+        self, source: Source, metrics: Iterable[Metric], aliases: Mapping[str, int | None] = frozendict()
     ) -> None:
         """Define metrics, reusing the given ``aliases``."""
         metrics = [replace(metric, alias=None) for metric in metrics]

@@ -4,14 +4,12 @@ A rebirth sends all of a node's metrics, so unlimited requests would overload a 
 """
 
 from collections.abc import Iterator
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from sparkplug.sequence import due
 
 _PAUSE_MS: Final = 5_000  # after the first request, then twice as long each time
 _PAUSE_MS_MAX: Final = 300_000
-
-K = TypeVar("K")
 
 
 @final

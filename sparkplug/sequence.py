@@ -7,12 +7,10 @@ as ahead or behind, whichever is nearer modulo 256.
 
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 SEQ_COUNT: Final = 256
 _HALF: Final = SEQ_COUNT // 2
-
-T = TypeVar("T")
 
 
 class Verdict(IntEnum):

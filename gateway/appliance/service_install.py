@@ -87,7 +87,7 @@ class Run:
         return " ".join(self.command)
 
 
-Step = Write | Remove | Run
+type Step = Write | Remove | Run
 
 
 @final

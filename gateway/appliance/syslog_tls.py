@@ -64,7 +64,7 @@ class Connection:
 
     def _connect(self) -> ssl.SSLSocket:
         context = ssl.create_default_context(cafile=self._server.ca)
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the default of Python 3.13 refuses many private CAs
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # it refuses many private CAs
         if self._server.identity:
             context.load_cert_chain(self._server.identity)
         with socket.create_connection((self._server.host, self._server.port), TIMEOUT_S) as plain:

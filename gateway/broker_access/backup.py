@@ -63,7 +63,7 @@ class Upload:
         return open(self._descriptor, mode, closefd=False)
 
 
-Archive = Path | Upload
+type Archive = Path | Upload
 
 
 class Member(NamedTuple):

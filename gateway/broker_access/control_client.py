@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Self, final
 
 from gateway.broker.net.control_path import LINE_BYTES_MAX, NOT_STARTED_CODE, ShortPath, elsewhere
-from gateway.common.control.declaration import Call, Result
+from gateway.common.control.declaration import Call
 from gateway.common.errors import NoAnswerError, NoBrokerError, NotStartedError, RefusedError, UsageError
 from gateway.common.messages import Message, Parts
 
@@ -22,7 +22,7 @@ def refusal(response: Mapping[str, Any]) -> Exception:
     return NotStartedError(text) if code == NOT_STARTED_CODE else RefusedError(text)
 
 
-def ask(path: Path, request: Call[Result], timeout_s: float = _TIMEOUT_S) -> Result:
+def ask[Result](path: Path, request: Call[Result], timeout_s: float = _TIMEOUT_S) -> Result:
     """Send one request and return its result. Raises NoBrokerError or RefusedError."""
     with ControlConnection(path, timeout_s) as talk:
         return talk.ask(request)
@@ -105,7 +105,7 @@ class ControlConnection:
         self._lines.close()
         self._link.close()
 
-    def ask(self, request: Call[Result]) -> Result:
+    def ask[Result](self, request: Call[Result]) -> Result:
         line = json.dumps(request).encode() + b"\n"
         if len(line) > LINE_BYTES_MAX:
             raise UsageError(f"the request is longer than {LINE_BYTES_MAX} bytes")

@@ -9,7 +9,7 @@ from typing import Any, final
 
 from gateway.broker.net.small_client import SmallClient
 from gateway.broker_access.control_client import connect_socket, open_tunnel
-from gateway.common.control.declaration import Call, Result
+from gateway.common.control.declaration import Call
 from gateway.common.errors import NotStartedError, RefusedError
 
 
@@ -48,20 +48,20 @@ class ControlStream:
     def close(self) -> None:
         self._writer.close()
 
-    async def ask(self, request: Call[Result]) -> Result:
+    async def ask[Result](self, request: Call[Result]) -> Result:
         async with self._asking:
             self._send(request)
             result: Result = await self._last_answer()
         return result
 
-    async def tell(self, request: Call[Result]) -> None:
+    async def tell[Result](self, request: Call[Result]) -> None:
         """Return once the broker will get the request even if this process ends. The next ``ask`` checks the answer."""
         async with self._asking:
             self._send(request)
             if self._writer.transport.get_write_buffer_size() or self._writer.is_closing():
                 await self._last_answer()
 
-    def _send(self, request: Call[Result]) -> None:
+    def _send[Result](self, request: Call[Result]) -> None:
         if self._writer.is_closing():
             raise BrokerLostError("the broker closed the connection")
         self._writer.write(json.dumps(request).encode() + b"\n")

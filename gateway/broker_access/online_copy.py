@@ -10,7 +10,7 @@ from typing import Any, Final
 from gateway.broker.store.db.connection import PAGE_BYTES, beside, connect_read_only, file_bytes
 from gateway.broker.store.db.damage.read_errors import reading, retrying
 
-Progress = Callable[[int, int], None]
+type Progress = Callable[[int, int], None]
 """(done, total)"""
 
 _STEP_PAGES: Final = 256  # that one step of SQLite's backup copies

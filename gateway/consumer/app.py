@@ -22,7 +22,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from datetime import timedelta
 from pathlib import Path
-from typing import Final, Literal, TypeVar, final
+from typing import Final, Literal, final
 
 lazy from prometheus_client import CollectorRegistry
 
@@ -66,8 +66,6 @@ __all__ = [
 WEEK_S: Final = 604_800
 WINDOW: Final = 200  # the default of ``receive_maximum``
 _VERSIONS: Final = {"5.0": 5, "3.1.1": 4}
-
-_H = TypeVar("_H", bound=Handler)
 
 
 @final
@@ -131,7 +129,7 @@ class Consumer:
         self._dispatcher: Dispatcher | None = None
         self._last: Stats | None = None
 
-    def subscribe(
+    def subscribe[H: Handler](
         self,
         source: Source | str,
         *,
@@ -144,7 +142,7 @@ class Consumer:
         decode: Decode = bytes,
         on_error: OnError | None = None,
         on_decode_error: OnDecodeError | None = None,
-    ) -> Callable[[_H], _H]:
+    ) -> Callable[[H], H]:
         """Return a decorator that registers a handler for ``source``.
 
         Args:
@@ -163,7 +161,7 @@ class Consumer:
         """
         place = MqttTopic(source) if isinstance(source, str) else source
 
-        def register(handler: _H) -> _H:
+        def register(handler: H) -> H:
             registration = Registration(
                 handler,
                 place,

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, final
 
 from tenacity import AsyncRetrying, retry_if_result, wait_exponential
 
@@ -37,9 +37,8 @@ _POLL_S: Final = 1.0  # another consumer may write to the same journal
 _BURST: Final = 100  # due copies that are read from the journal at a time
 
 _log = logging.getLogger("forebay.consumer")
-_R = TypeVar("_R")
 
-Publish = Callable[[Outgoing], Awaitable[int]]
+type Publish = Callable[[Outgoing], Awaitable[int]]
 """Resolves with the broker's reason code, over as many connections as it takes. Raises what ends it for good."""
 
 
@@ -177,7 +176,7 @@ class Copies:
         self.journaled = await self._in_thread(journal.count)
         self._publishing = asyncio.get_running_loop().create_task(self._publish_due(journal))
 
-    async def _in_thread(self, work: Callable[[], _R]) -> _R:
+    async def _in_thread[R](self, work: Callable[[], R]) -> R:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
 
     async def _keep(self, message: Outgoing, delay_s: float) -> bool:

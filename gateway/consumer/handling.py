@@ -23,7 +23,7 @@ BATCH_S: Final = 0.02
 
 _log = logging.getLogger("forebay.consumer")
 
-Item = Delivery | Joint  # a Joint is a delivery that several handlers share
+type Item = Delivery | Joint  # a Joint is a delivery that several handlers share
 
 
 @final

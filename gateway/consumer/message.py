@@ -1,11 +1,9 @@
 """The message passed to handlers, and the SDK's interface to the transport."""
 
-from typing import NamedTuple, Protocol, TypeVar, final
+from typing import NamedTuple, Protocol, final
 
 from gateway.consumer.settlement import count_of
 from gateway.mqtt.packets import Properties
-
-T = TypeVar("T")
 
 
 class Delivery(Protocol):

@@ -9,7 +9,7 @@ from typing import NamedTuple, final
 from gateway.broker_access import control_client as control
 from gateway.common.auth.tokens import ADMIN, ROLES
 from gateway.common.control import commands
-from gateway.common.control.declaration import Arguments, Command, Result
+from gateway.common.control.declaration import Command
 from gateway.common.errors import NoAnswerError, NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.settings.table import Settings, SettingsError, SettingsOrigins, load
@@ -120,7 +120,7 @@ class Gateway:
             )
         raise UsageError("no settings file to write to: expected --config FILE or FOREBAY_CONFIG, or forebay init")
 
-    def ask(
+    def ask[**Arguments, Result](
         self, command: Command[Arguments, Result], /, *none: Arguments.args, **arguments: Arguments.kwargs
     ) -> Result:
         """Send a control command to the broker. Raises NoBrokerError and RefusedError."""

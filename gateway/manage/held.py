@@ -4,11 +4,9 @@ import secrets
 import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import TypeVar, final
+from typing import final
 
 from gateway.common.errors import RefusedError
-
-T = TypeVar("T")
 
 
 @final

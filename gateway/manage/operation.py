@@ -16,16 +16,13 @@ import types
 import typing
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from typing import Any, BinaryIO, Concatenate, Final, NamedTuple, ParamSpec, TypeVar, final
+from typing import Any, BinaryIO, Concatenate, Final, NamedTuple, final
 
 from gateway.common.errors import ForbiddenError
 from gateway.common.settings.lock import settings_lock
 from gateway.manage import audit
 from gateway.manage.draft import Draft, PreviewEnd
 from gateway.manage.gateway import Caller, Gateway
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 PREFIX: Final = "/api/v1"
 UPLOAD: Final = "upload"
@@ -153,7 +150,7 @@ class Operation[**P, R]:
         return result
 
 
-def operation(
+def operation[**P, R](
     method: str,
     path: str,
     role: str,

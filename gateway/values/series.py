@@ -14,8 +14,6 @@ _SENML_KEYS: Final = frozenset("bn bt bu bv bs bver n u v vs vb vd s t ut".split
 _SAMPLED: Final = 2000  # records that show whether a longer list is SenML, since that is not done in steps
 _RELATIVE_S: Final = 1 << 28  # a smaller SenML time is relative to the present
 
-# Before Python 3.11.5, a possessive group keeps what its failed last round has matched, unless it has this alternative.
-_OR_UNDO: Final = "|(?!)"
 _WORD: Final = r"(?:[^ ,=\\\n]|\\.)++"
 _FIELD_VALUE: Final = (
     r'"(?:[^"\\]|\\[\s\S])*+"'
@@ -25,7 +23,7 @@ _FIELD_VALUE: Final = (
 )
 _PAIR: Final = rf"{_WORD}=(?:{_FIELD_VALUE})"
 _LINE: Final = re.compile(
-    rf"(?:\s|#.*+)*+({_WORD})((?:,{_WORD}={_WORD}{_OR_UNDO})*+) ({_PAIR}(?:,{_PAIR}{_OR_UNDO})*+)"
+    rf"(?:\s|#.*+)*+({_WORD})((?:,{_WORD}={_WORD})*+) ({_PAIR}(?:,{_PAIR})*+)"
     r"(?: (-?\d{1,20}))?[ \r]*+(?:\n|\Z)",
     re.ASCII,
 )

@@ -34,7 +34,7 @@ REQUEST_S: Final = 10.0  # for a whole JSON request
 UPLOAD_IDLE_S: Final = 60.0
 UPLOADS_MAX: Final = 2  # at a time
 
-Handler = Callable[[Request], Awaitable[Response]]
+type Handler = Callable[[Request], Awaitable[Response]]
 
 
 @final

@@ -7,7 +7,7 @@ from typing import Any, Final, NotRequired, TypedDict, final
 
 from gateway.broker.net.control_path import ShortPath, elsewhere
 from gateway.broker_access.control_client import refusal
-from gateway.common.control.declaration import Call, Result
+from gateway.common.control.declaration import Call
 from gateway.common.errors import NoBrokerError as NoBrokerError
 from gateway.common.errors import RefusedError as RefusedError
 
@@ -31,7 +31,7 @@ class Control:
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
 
-    async def ask(self, request: Call[Result]) -> Result:
+    async def ask[Result](self, request: Call[Result]) -> Result:
         """Send a request and return the broker's result. Raises NoBrokerError and RefusedError."""
         async with self._lock:
             try:

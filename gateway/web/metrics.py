@@ -27,8 +27,8 @@ from gateway.common.status.inputs import CONNECTED, Delivery
 from gateway.common.status.pair import PROTECTED
 from gateway.common.status.uplinks import UPLINK_UP
 
-_Record = Mapping[str, Any]
-_Labelled = Mapping[tuple[str, ...], _Record]  # by the values of their labels
+type _Record = Mapping[str, Any]
+type _Labelled = Mapping[tuple[str, ...], _Record]  # by the values of their labels
 
 PREFIX: Final = "forebay_"
 ACKS: Final = ("puback", "pubrec", "pubrel", "pubcomp")

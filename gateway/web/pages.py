@@ -43,8 +43,8 @@ FORM_FIELDS_MAX: Final = 2000
 FILTER_CHARS_MAX: Final = 200
 FORM_S: Final = 10.0  # for all of it
 
-Form = dict[str, str]
-Page = Callable[[Request, Visitor, Form], Awaitable[Response]]
+type Form = dict[str, str]
+type Page = Callable[[Request, Visitor, Form], Awaitable[Response]]
 
 
 @final

@@ -6,7 +6,7 @@ import contextlib
 import operator
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeVar, final
+from typing import Any, Final, NamedTuple, final
 
 from gateway.broker.report import traffic
 from gateway.broker.report.state import NEVER
@@ -15,7 +15,7 @@ from gateway.broker.services.backlog import backlog_log
 from gateway.broker.services.backlog.backlog_log import BacklogLog
 from gateway.common.auth.policy import AccessError
 from gateway.common.control import commands
-from gateway.common.control.declaration import Call, Command, Result
+from gateway.common.control.declaration import Call, Command
 from gateway.common.control.results import SessionsByRole, TrafficRows
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.table import Settings
@@ -45,12 +45,12 @@ from gateway.web.views.destinations import Destinations, Queues
 from gateway.web.views.rates import Rates
 from gateway.web.views.rows import Row
 
-T = TypeVar("T")
 STOP_MS: Final = 5000  # in which a removed input may still publish
 _NO_QUEUES: Final = Queues((), (), {})
 
 
-Ask = Callable[[Call[Any], Callable[[Any], Any] | None], Awaitable[Any]]  # a request, and what transforms its result
+# It takes a request, and what transforms its result.
+type Ask = Callable[[Call[Any], Callable[[Any], Any] | None], Awaitable[Any]]
 
 
 class Listed(NamedTuple):
@@ -105,7 +105,7 @@ class Plant:
         facts = await self._answer(commands.source_facts, None, NO_FACTS)
         counted = await self._answer(commands.traffic, self._traffic_of, _Traffic({}, FilterIndex()))
         if not self._joined_from or not all(
-            map(operator.is_, self._joined_from, (settings, facts, counted), strict=False)
+            map(operator.is_, self._joined_from, (settings, facts, counted), strict=True)
         ):
             self._overview = await asyncio.to_thread(self._join, settings, facts, counted)
             self._joined_from, self._groups = (settings, facts, counted), {}
@@ -191,7 +191,9 @@ class Plant:
         sessions = {row["client_id"]: row for row in (await self.queues()).sessions}
         return backlog.plots(rows, sessions, self._backlog_log, status["store"]["max_bytes"], period, utc_ms())
 
-    async def _answer(self, command: Command[[], Result], made: Callable[[Result], T] | None, absent: T) -> T:
+    async def _answer[Result, T](
+        self, command: Command[[], Result], made: Callable[[Result], T] | None, absent: T
+    ) -> T:
         try:
             found: T = await self._ask(command.call(), made)
         except NoBrokerError, RefusedError:

@@ -21,7 +21,7 @@ from gateway.web.navigation import FOR_ADMINS, FOR_VIEWERS
 from gateway.web.views.names import named
 from gateway.web.views.times import clock_of, range_of
 
-Values = dict[str, Any]  # the context of a template
+type Values = dict[str, Any]  # the context of a template
 HERE: Final = Path(__file__).parent
 LISTS_BYTES: Final = 85_000  # of a page: with all around them, styles and script it stays below 175,000
 ROW_BYTES_MAX: Final = 20_000  # one name without end must not hide all the others

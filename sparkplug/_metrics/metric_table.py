@@ -8,10 +8,7 @@ from sparkplug.datatypes import DataType
 from sparkplug.model import Metric, Payload, PropertySet, PropertyValue, Template
 from sparkplug.payload import decode
 lazy from sparkplug._codec.decoder import parse
-lazy from sparkplug._metrics.members import (
-    Members,  # protobuf is loaded only when it is needed
-    member_of_model,
-)
+lazy from sparkplug._metrics.members import Members, member_of_model
 lazy from sparkplug.sparkplug_b_pb2 import Payload as Pb  # protobuf is loaded only when it is needed
 
 REBIRTH: Final = "Node Control/Rebirth"

@@ -25,7 +25,7 @@ HOLD_MS: Final = 3000  # a new node's first messages wait this long for its sess
 HOLD_BYTES: Final = 262_144
 BIRTH_HOLD_BYTES: Final = 1_048_576  # of the messages that wait for a source's first birth
 
-Input = tuple[Record, MessageType, str | None]  # the last is the device
+type Input = tuple[Record, MessageType, str | None]  # the last is the device
 
 
 @final

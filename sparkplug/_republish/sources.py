@@ -23,7 +23,7 @@ class ToSource:
     payload: bytes
 
 
-Output = Action | ToSource
+type Output = Action | ToSource
 
 
 @final

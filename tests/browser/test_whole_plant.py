@@ -79,7 +79,7 @@ def morning(browser, tmp_path_factory):
         see(page, "120 of 120 sources sending")
         traffic.off = {one.name for one in silent}
         wait_for(
-            lambda: len(lines := problems_of(page)) == 3 and all(map(str.endswith, lines, PROBLEMS, strict=False)),
+            lambda: len(lines := problems_of(page)) == 3 and all(map(str.endswith, lines, PROBLEMS, strict=True)),
             page.content,
         )
         see(page, "101 of 120 sources sending")

@@ -27,7 +27,7 @@ HEAD_BYTES: Final = 1 << 20
 _SYNC_BYTES: Final = 32 << 20  # in the page cache at most twice: the rate that is shown is that of the disk
 _BLKFLSBUF: Final = 0x1261
 
-Progress = Callable[[str, int, int], None]
+type Progress = Callable[[str, int, int], None]
 """Gets what is done ("write" or "verify"), how many bytes of it, and of how many (0: not known)."""
 
 

@@ -46,7 +46,7 @@ class Channel:
                 file.write(self._connection.recv_bytes(min(_CHUNK_BYTES, size_bytes - file.tell())))
 
 
-Handler = Callable[[Channel, dict[str, Any]], None]
+type Handler = Callable[[Channel, dict[str, Any]], None]
 
 
 @contextmanager

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.common.control import commands
-from gateway.common.control.declaration import Call, Result
+from gateway.common.control.declaration import Call
 from gateway.common.errors import NoBrokerError, RefusedError, reraised
 lazy from gateway.broker.history import tail
 lazy from gateway.broker.report import witness
@@ -85,7 +85,7 @@ def deliver(config: Path, folder: Path, since_ms: int) -> int:
     return state["messages"]
 
 
-def _ask(control_socket: Path, request: Call[Result]) -> Result:
+def _ask[Result](control_socket: Path, request: Call[Result]) -> Result:
     """Wait for a broker that is starting or busy."""
     deadline = time.monotonic() + BROKER_WAIT_S
     while time.monotonic() < deadline:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, TypeGuard, TypeVar, final
+from typing import Any, Final, TypeGuard, final
 
 import tomlkit
 import tomlkit.exceptions
@@ -60,7 +60,6 @@ _KEY: Final = re.compile(r"\s*([\w-]+)[\w.-]*\s*=")
 _LOCK_LINE: Final = re.compile(rf"""^(?=[ \t]*["']?{LOCK}\b)""", re.MULTILINE)
 _JOINED_ITEMS: Final = re.compile(r"[\u201c-\u201f]\s*,\s*[\u201c-\u201f]")  # a list whose inner quotes are curly
 _CONTROL: Final = re.compile(r"[\0-\x1f]")
-T = TypeVar("T")
 
 
 @final
@@ -120,7 +119,7 @@ def parse(data: bytes) -> Card:
     card = Card()
     unknown_in_sections: list[str] = []
 
-    def read(where: str, value: object, reader: Callable[[Any], T]) -> T | None:
+    def read[T](where: str, value: object, reader: Callable[[Any], T]) -> T | None:
         try:
             if value is not None:
                 _require_plain(where, value, toml)
@@ -133,7 +132,7 @@ def parse(data: bytes) -> Card:
             card.errors.append(f"{where}: nested too deeply")
         return None
 
-    def rows(key: str, reader: Callable[[str, Any], T]) -> list[T]:
+    def rows[T](key: str, reader: Callable[[str, Any], T]) -> list[T]:
         found: list[T] = []
         given = list(_rows(key, table.get(key, []), card.errors))
         names = [row.get("name") if isinstance(row, dict) else None for _, row in given]

@@ -26,9 +26,9 @@ from gateway.common.settings.groups.output import LOGIN_SECRETS
 from gateway.common.settings.groups.output import SECRETS as OUTPUT_SECRETS
 from gateway.common.system.impersonate import as_owner_of
 
-Record = dict[str, dict[str, str]]
+type Record = dict[str, dict[str, str]]
 """item -> key -> digest of its value"""
-Step = Callable[[str, Callable[[], None]], bool]
+type Step = Callable[[str, Callable[[], None]], bool]
 """Runs a named step, reports its error, and returns whether it succeeded."""
 HOST_ITEMS: Final = ("hostname", "network", "wifi", "pair")  # of the box; the other items are of the gateway
 _SETTINGS: Final = "settings"

@@ -23,7 +23,7 @@ ADDRESS: Final = "the console"
 ANYBODY: Final = "somebody without a login"
 _CONSOLE_KEY: Final = re.compile(rb"^[^\w#\n]*console\b", re.MULTILINE | re.IGNORECASE)
 
-Ask = Callable[[str, bool], str]  # a question, and whether its answer is secret
+type Ask = Callable[[str, bool], str]  # a question, and whether its answer is secret
 
 
 @final

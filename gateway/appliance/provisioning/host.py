@@ -30,7 +30,7 @@ HOSTNAME: Final = "hostname"
 WIFI: Final = "wifi/wpa_supplicant-wlan0.conf"
 _DAMAGED: Final = "# unreadable\n"  # in place of a network file's text
 
-Ports = Callable[[], list[str]]
+type Ports = Callable[[], list[str]]
 """Returns the wired ports, best first."""
 
 

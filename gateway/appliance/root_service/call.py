@@ -4,14 +4,13 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from gateway.appliance.provisioning.effects import Places
 from gateway.common.installation.privileged import PrivilegedError, UnavailableError
 from gateway.common.installation.slots import BOOT_ENV
 
 GRACE_S: Final = 2.0  # for the caller to answer its own client before it is cut off
-T = TypeVar("T")
 _KINDS: Final[dict[type, str]] = {str: "a string", bool: "true or false", dict: "a table"}
 
 
@@ -61,7 +60,7 @@ class Call:
     resources: ExitStack
     afterwards: Callable[[], None] | None = None
 
-    def value(self, name: str, kind: type[T]) -> T:
+    def value[T](self, name: str, kind: type[T]) -> T:
         found = self.arguments.get(name)
         if not isinstance(found, kind):
             raise PrivilegedError(f"{name}: expected {_KINDS[kind]}")

@@ -15,7 +15,7 @@ It calls ``on_tick`` at the time that the last call has returned, or sooner if `
 """
 
 from collections.abc import Callable, Iterator
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from mypy_extensions import i64
 
@@ -90,7 +90,6 @@ from gateway.mqtt.reasons import (
     reason_name,
 )
 
-Port = TypeVar("Port")
 READS_MAX: Final = 8  # reads in progress at a time, since their results wait in RAM
 RETRIES_WORK: Final = 2048  # of the core, that the retries of paused publishers get in one iteration
 FLUSH_BYTES: Final = 4_194_304
@@ -127,7 +126,7 @@ class Router:
         if snapshot is not None:
             startup.load(self.core, snapshot, now, era)
 
-    def port(self, make: Callable[[Core], Port]) -> Port:
+    def port[Port](self, make: Callable[[Core], Port]) -> Port:
         """Return a port of ``gateway.broker.features``, such as ``UplinkPort``. Each is created once, when needed."""
         return self.core.port(make)
 

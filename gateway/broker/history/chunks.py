@@ -12,7 +12,7 @@ from typing import Final
 
 from gateway.broker.history.frames import DamageError
 
-Numbered = tuple[int, bytes]  # a log offset and its record
+type Numbered = tuple[int, bytes]  # a log offset and its record
 
 RECORDS_MAX: Final = 16_384  # in a block
 _RUN: Final = Struct(">IIIQ")  # index of the topic, records, their width or 0, first offset

@@ -7,7 +7,7 @@ import json
 from collections.abc import Callable, Iterable, Sequence
 from heapq import nlargest
 from itertools import pairwise
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from gateway.broker.core.model.arrival_clock import ArrivalClock
 from gateway.broker.core.model.history_record import NEAR_MS
@@ -15,8 +15,7 @@ from gateway.broker.core.model.message import Message
 from gateway.broker.history.frames import DamageError
 from gateway.common.errors import reraised
 
-T = TypeVar("T")
-TimeSpan = tuple[int, int]  # the first and the last UTC ms
+type TimeSpan = tuple[int, int]  # the first and the last UTC ms
 
 NUMBER_MAX: Final = 1 << 62
 ANY_TIME: Final = (0, NUMBER_MAX)

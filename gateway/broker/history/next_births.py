@@ -17,7 +17,7 @@ DEVICES_MS: Final = 60_000  # after an NBIRTH, the births of its devices are loo
 CACHE_BYTES_MAX: Final = 8 << 20
 _NODE_BYTES: Final = 500  # RAM of a node in the cache, without its births
 
-ReadAhead = Callable[[int, Callable[[str], bool]], Generator[StoredMessage]]
+type ReadAhead = Callable[[int, Callable[[str], bool]], Generator[StoredMessage]]
 
 
 @final

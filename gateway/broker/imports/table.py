@@ -6,7 +6,7 @@ from typing import Final, Protocol, final
 
 from gateway.common.settings.kinds import quoted
 
-Text = str | dict[str, str]
+type Text = str | dict[str, str]
 """A value as the file has it: text, or name and text of each entry where the setting is a table of its own."""
 
 
@@ -50,7 +50,7 @@ class Unmapped:
     env: str = ""
 
 
-Row = Mapped | Unmapped
+type Row = Mapped | Unmapped
 
 
 @final

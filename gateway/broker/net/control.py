@@ -23,7 +23,7 @@ _UNUSABLE: Final = (errno.EROFS, errno.EIO, errno.ENOENT, errno.ENOTDIR, errno.E
 SLICE_S: Final = 0.001  # event-loop time per slice
 PAUSE_S: Final = 0.001  # between slices
 
-Handler = Callable[[dict[str, Any], "ControlProtocol"], Any]
+type Handler = Callable[[dict[str, Any], ControlProtocol], Any]
 """Gets a command and who asked."""
 
 

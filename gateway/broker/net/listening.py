@@ -23,7 +23,7 @@ from gateway.common.util.log import Log
 POLL_MS: Final = 1000  # for certificate file changes
 HANDSHAKE_MIN_S: Final = 10.0  # a short mqtt.connect_timeout does not cut off the slower TLS handshake
 
-Contexts = dict[str, ssl.SSLContext]
+type Contexts = dict[str, ssl.SSLContext]
 """By kind of listener."""
 
 

@@ -14,7 +14,7 @@ from gateway.common.settings.ports import ports_of
 from gateway.common.settings.table import Settings
 from gateway.common.util.files import replace_durably
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 
 def record(config: Path, addresses: Iterable[Address]) -> None:

@@ -11,7 +11,7 @@ import socket
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeVar, cast, final
+from typing import Final, cast, final
 
 from gateway.mqtt.decode import Decoder
 from gateway.mqtt.encode import encode, encode_ack, encode_publish
@@ -32,8 +32,6 @@ from gateway.mqtt.packets import (
     Subscribe,
 )
 from gateway.mqtt.reasons import reason_name
-
-P = TypeVar("P", bound=Packet)
 
 FAILURE: Final = 0x80  # the lowest reason code of a failure
 UNREAD_BYTES_MAX: Final = 1_048_576  # then the socket is not read until the caller asks for more packets
@@ -185,7 +183,7 @@ class SmallClient(asyncio.Protocol):
         self._unclaimed[Pingresp].clear()
         self.send(Pingreq())
 
-    async def expect(self, step: str, kind: type[P]) -> P:
+    async def expect[P: Packet](self, step: str, kind: type[P]) -> P:
         """Return the next packet of this kind, and save the others for later calls."""
         if self._timeout_s is None:
             return await self._wait_for(step, kind)
@@ -201,7 +199,7 @@ class SmallClient(asyncio.Protocol):
             await asyncio.wait_for(self.closed.wait(), seconds)
             await self.expect(step, Connect)  # never comes: this raises with the reason
 
-    async def _wait_for(self, step: str, kind: type[P]) -> P:
+    async def _wait_for[P: Packet](self, step: str, kind: type[P]) -> P:
         waiting = self._unclaimed[kind]
         while not waiting:
             if (packet := self._decode(step)) is not None:

@@ -15,7 +15,7 @@ NAME_CHARS_MAX: Final = 1024
 
 VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
-Stamp = tuple[tuple[int, int, int] | None, ...]
+type Stamp = tuple[tuple[int, int, int] | None, ...]
 
 
 class Files(NamedTuple):

@@ -141,7 +141,7 @@ class Closures:
         return self._rows.pop(key)
 
 
-_Index = dict[tuple[int, str, str], Spans[tuple[ClosedGap, Closure]]]  # by destination id, source and cause
+type _Index = dict[tuple[int, str, str], Spans[tuple[ClosedGap, Closure]]]  # by destination id, source and cause
 
 
 @final

@@ -18,7 +18,7 @@ from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import FilterIndex
 
-CoveredSpan = tuple[int, int]  # first and last UTC ms
+type CoveredSpan = tuple[int, int]  # first and last UTC ms
 ALWAYS: Final = (0, NEVER)
 
 

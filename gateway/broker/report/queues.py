@@ -12,7 +12,7 @@ from gateway.broker.report.state import (
 )
 from gateway.common.base.destinations import ENGINE, MAPPING_ID, SERVICE, SPARKPLUG_HOST
 
-Ranges = list[ArrivalRange]  # each has the first and the last arrival time, and a count of messages
+type Ranges = list[ArrivalRange]  # each has the first and the last arrival time, and a count of messages
 
 
 @final

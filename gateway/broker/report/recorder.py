@@ -9,7 +9,7 @@ import base64
 import contextlib
 import functools
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from gateway.broker.core.model.outcomes import (
     LOST,
@@ -54,8 +54,6 @@ from gateway.common.status.report import (
     OFFLINE,
     SEQ_GAP,
 )
-
-T = TypeVar("T")
 
 CHECKS_PER_TICK: Final = 40
 _OWN_MESSAGE_MS: Final = 1000  # so soon after its last packet, a message may still be that of the lost client

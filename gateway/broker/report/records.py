@@ -18,8 +18,8 @@ from gateway.common.status.report import GATEWAY_DOWN, POSSIBLE_DOUBLES
 ALL: Final = 0  # for a gap before any queue, which can concern every destination
 INTERRUPTIONS: Final = -1  # for a time in which a source or the gateway was offline
 
-Key = tuple[int, str, str, int]  # destination id, source, cause, kind
-Period = tuple[int, int, int]  # destination id, first hour since the epoch, number of hours
+type Key = tuple[int, str, str, int]  # destination id, source, cause, kind
+type Period = tuple[int, int, int]  # destination id, first hour since the epoch, number of hours
 
 
 class Interval(NamedTuple):

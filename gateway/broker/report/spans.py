@@ -3,14 +3,13 @@
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import accumulate
-from typing import TypeVar, final
+from typing import final
 
 from gateway.broker.machines.sources import ANY
 
-T = TypeVar("T")
-
-Timed = tuple[int, int, T]  # first time, last time, item
-Lifetime = tuple[list[str], int, int]  # of a subscriber: its filters, and the first and last time at which it existed
+type Timed[T] = tuple[int, int, T]  # first time, last time, item
+# Of a subscriber: its filters, and the first and last time at which it existed
+type Lifetime = tuple[list[str], int, int]
 
 
 @final

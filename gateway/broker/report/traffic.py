@@ -10,7 +10,7 @@ import struct
 import zlib
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-from itertools import accumulate, islice, pairwise
+from itertools import accumulate, batched, islice, pairwise
 from operator import add, sub
 from typing import Final, NamedTuple, cast, final
 
@@ -41,7 +41,7 @@ class Run(NamedTuple):
     pause: int  # the longest between two of them, in ms
 
 
-Runs = dict[str, list[Run]]  # by source
+type Runs = dict[str, list[Run]]  # by source
 
 
 class TrafficRow(NamedTuple):
@@ -74,7 +74,7 @@ class TrafficRow(NamedTuple):
     def runs(self) -> Runs:
         names, (sizes, starts, lengths, counts, pauses) = self._columns()
         firsts = [self.first + start for start in starts]
-        lasts = map(add, firsts, lengths, strict=False)
+        lasts = map(add, firsts, lengths, strict=True)
         flat = map(Run._make, zip(firsts, lasts, counts, pauses, strict=True))
         return {name: list(islice(flat, size)) for name, size in zip(names, sizes, strict=True)}
 
@@ -105,7 +105,7 @@ def _encode(number: int, runs: Runs) -> Generator[None, None, TrafficRow]:
         names,
         (len(runs[name]) for name in names),
         (start - first for start in firsts),
-        map(sub, lasts, firsts, strict=False),
+        map(sub, lasts, firsts, strict=True),
         counts,
         (-(-pause // _PAUSE_UNIT_MS) * _PAUSE_UNIT_MS for pause in pauses),
     )
@@ -161,10 +161,9 @@ def add_runs(to: Runs, new: Iterable[tuple[str, list[Run]]]) -> None:
 
 def _add_in_steps(to: Runs, new: Sequence[tuple[str, Sequence[RunRow]]], offset_ms: int = 0) -> Iterator[None]:
     """Like ``add_runs``, but add ``offset_ms`` to the times, and yield between groups of sources."""
-    for start in range(0, len(new), STEP_SOURCES):
+    for some in batched(new, STEP_SOURCES, strict=False):
         if len(new) > STEP_SOURCES:
             yield
-        some = new[start : start + STEP_SOURCES]
         add_runs(to, ((name, _shifted(runs, offset_ms)) for name, runs in some))
 
 

@@ -60,7 +60,7 @@ def seen_in(rows: Iterable[TrafficRow], first: int, last: int, with_pauses: bool
             latest.update(zip(names, lasts, strict=True))
             if inside:
                 messages.update(
-                    zip(names, map(add, counts, map(messages.get, names, repeat(0)), strict=False), strict=True)
+                    zip(names, map(add, counts, map(messages.get, names, repeat(0)), strict=True), strict=True)
                 )
             continue
         for name, runs in row.runs().items():

@@ -26,7 +26,7 @@ from gateway.broker.services.nodes.qos_upgrades import BridgeError
 from gateway.broker.services.registry import Services
 from gateway.common.base.identity import VOUCHED
 from gateway.common.control import commands
-from gateway.common.control.declaration import Command, Result
+from gateway.common.control.declaration import Command
 from gateway.common.control.results import DoctorFacts
 from gateway.common.errors import reraised
 from gateway.common.settings.table import Settings, as_toml
@@ -114,10 +114,12 @@ class Commands:
         self._handle(commands.foreign_senders, lambda _: turn.router.port(ForeignPort).senders())
         self._handle(commands.queue_edit, functools.partial(sessions.edit_progress, context))
 
-    def _handle(self, command: Command[..., Result], handler: Callable[[Request], Result]) -> None:
+    def _handle[Result](self, command: Command[..., Result], handler: Callable[[Request], Result]) -> None:
         self._table[command] = handler
 
-    def _stream(self, command: Command[..., list[Result]], handler: Callable[[Request], Iterable[Result]]) -> None:
+    def _stream[Result](
+        self, command: Command[..., list[Result]], handler: Callable[[Request], Iterable[Result]]
+    ) -> None:
         """The rows are written over many event-loop iterations."""
         self._table[command] = handler
 

@@ -45,7 +45,7 @@ _MANAGEMENT: Final = (
 )
 _RECORDED: Final = (TABLE.keys() - _NEVER_REVERTED) | {*_MANAGEMENT, *MQTT_KEYS, "listeners.unix"}
 
-Values = dict[str, Any]
+type Values = dict[str, Any]
 """TOML values by dotted name."""
 
 

@@ -6,7 +6,7 @@ A process reports over the control socket every second. One that stays silent co
 import asyncio
 import signal
 from collections.abc import Sequence
-from typing import Any, ClassVar, Final, Protocol, TypeVar
+from typing import Any, ClassVar, Final, Protocol
 
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
@@ -21,9 +21,6 @@ START_MS: Final = 180_000  # the same for its first report, since a loaded board
 class Named(Protocol):
     @property
     def name(self) -> str: ...
-
-
-R = TypeVar("R", bound=Named)
 
 
 class Process(Protocol):
@@ -57,9 +54,6 @@ class Child[R: Named]:
 
     def is_down(self) -> bool:
         raise NotImplementedError
-
-
-C = TypeVar("C", bound=Child[Any])
 
 
 class Supervisor[R: Named, C: Child[Any]](Service):

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from gateway.common.base.store_batch import Batch
 
-Job = Batch | Callable[[], None]
+type Job = Batch | Callable[[], None]
 
 _FOREVER: Final = -1.0
 

@@ -29,7 +29,7 @@ _READ: Final = (
 _REPORTED_MAX: Final = 10_000
 _LOG_EVERY_S: Final = 60.0
 
-OnRead = Callable[[int, list[ReadRow]], None]
+type OnRead = Callable[[int, list[ReadRow]], None]
 
 
 class DatedRecords(bytes):

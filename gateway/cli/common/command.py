@@ -4,7 +4,7 @@ import dataclasses
 import functools
 import inspect
 from collections.abc import Callable
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate
 
 import typer
 
@@ -14,9 +14,7 @@ from gateway.cli.common.target import Local, gateway_at
 from gateway.cli.common.terminal import JsonOption, json_text, say
 from gateway.manage.operation import Operation
 
-P = ParamSpec("P")
-R = TypeVar("R")
-Command = Callable[..., None]
+type Command = Callable[..., None]
 
 
 @dataclasses.dataclass
@@ -31,7 +29,7 @@ class Invocation:
     def gateway(self) -> Local | Remote:
         return gateway_at(self.config, self.data_dir)
 
-    def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def call[**P, R](self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         return self.gateway.call(operation, *args, **kwargs)
 
     def say(self, line: str, /, **facts: object) -> None:
@@ -45,7 +43,7 @@ class Invocation:
         return self.as_json
 
 
-def with_options[R](group: Callable[..., R]) -> Callable[[Callable[Concatenate[R, P], None]], Command]:
+def with_options[**P, R](group: Callable[..., R]) -> Callable[[Callable[Concatenate[R, P], None]], Command]:
     """Give a command the parameters of ``group`` as options; its first parameter gets the result of ``group``.
 
     The help lists them after the function's own, but before its keyword-only ones.
@@ -72,7 +70,7 @@ def set_parameters(function: Command, parameters: list[inspect.Parameter]) -> No
     function.__annotations__ = {parameter.name: parameter.annotation for parameter in ordered}
 
 
-def command(
+def command[**P](
     app: typer.Typer | None = None, name: str | None = None
 ) -> Callable[[Callable[Concatenate[Invocation, P], None]], Command]:
     """Make a command of a function whose first parameter is the Invocation, and add it to ``app`` if that is given."""

@@ -4,7 +4,7 @@ import dataclasses
 import functools
 import sys
 from collections.abc import Callable, Iterator
-from typing import Annotated, Any, Concatenate, ParamSpec, TypeVar, final
+from typing import Annotated, Any, Concatenate, final
 
 import typer
 
@@ -16,9 +16,6 @@ from gateway.common.changes.wording import ROWS_STAY_DELETED
 from gateway.common.errors import UsageError
 from gateway.manage.draft import Change
 from gateway.manage.operation import DRY_RUN, IF_DIGEST, Operation
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show the changes without saving them.")]
 
@@ -36,7 +33,7 @@ class Editing(Invocation):
         self._untold: list[str] = []  # what is still to be said of it
         self._warned: set[str] = set()
 
-    def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def call[**P, R](self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         if not operation.edits:
             if self.dry_run and operation.audited:
                 raise UsageError(f"--dry-run: {operation.name} has no preview; nothing was changed")
@@ -113,7 +110,7 @@ class Editing(Invocation):
             print_error(line)
 
 
-def edit_command(
+def edit_command[**P](
     app: typer.Typer | None = None, name: str | None = None
 ) -> Callable[[Callable[Concatenate[Editing, P], None]], Command]:
     """Like ``command``, for a command that edits the settings."""

@@ -12,7 +12,7 @@ from gateway.common.settings.kinds import Choice, Duration, FilePath, Size
 from gateway.common.settings.presentation import Option
 from gateway.common.settings.row_kinds import Key
 
-Keys = dict[str, Any]
+type Keys = dict[str, Any]
 """The keys whose options were given, with TOML values. None restores a default, and a file is a Path."""
 
 _METAVARS: Final[dict[type, str]] = {Duration: "DURATION", Size: "SIZE", FilePath: "FILE"}

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Annotated, Final, NoReturn, TypeVar, cast
+from typing import Annotated, Final, NoReturn, cast
 
 import typer
 
@@ -16,7 +16,6 @@ from gateway.common.status.broker import Status
 from gateway.common.status.uplinks import UPLINK_UP
 from gateway.manage.operations import broker
 
-T = TypeVar("T")
 WaitOption = Annotated[
     float, typer.Option("--wait", min=0, metavar="SECONDS", help="Time for each gateway to become healthy.")
 ]

@@ -1,7 +1,7 @@
 """A table with one row per gateway."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, NotRequired, TypedDict, TypeVar
+from typing import Final, NotRequired, TypedDict
 lazy from concurrent.futures import ThreadPoolExecutor
 
 import typer
@@ -12,7 +12,6 @@ from gateway.cli.common.watch import show
 from gateway.cli.fleet import Member
 from gateway.manage.errors import failure_of
 
-T = TypeVar("T")
 _AT_ONCE: Final = 16
 
 

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from pathlib import Path
-from typing import ParamSpec, Protocol, TypeVar, final
+from typing import Protocol, final
 
 from gateway.cli.common import other_systems
 from gateway.cli.common.account import as_broker
@@ -19,14 +19,11 @@ from gateway.manage.draft import Change
 from gateway.manage.gateway import Caller, Gateway
 from gateway.manage.operation import Operation
 
-P = ParamSpec("P")
-R = TypeVar("R")
-
 _chosen: ContextVar[Remote | None] = ContextVar("remote", default=None)
 
 
 class Target(Protocol):
-    def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def call[**P, R](self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run an operation on the gateway. Its warnings go to stderr."""
 
 
@@ -43,7 +40,7 @@ class Local:
         self.gateway.warn, self._on_change = warn, on_change
         return self
 
-    def call(self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def call[**P, R](self, operation: Operation[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         if not other_systems.is_linux():
             other_systems.require_files(self.gateway, operation.name)
         with as_broker(self.gateway.sources):

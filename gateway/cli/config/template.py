@@ -22,7 +22,7 @@ _UNCLOSED: Final = "${"
 _WHOLE_NUMBER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
 _INDEX_DIGITS: Final = 7  # more than a file has room for
 
-Lookup = Callable[[str], str]  # gives the value of a variable; raises UsageError
+type Lookup = Callable[[str], str]  # gives the value of a variable; raises UsageError
 
 
 @final

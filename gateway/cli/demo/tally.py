@@ -7,7 +7,7 @@ PLAIN: Final = "plain MQTT"
 SPARKPLUG: Final = "Sparkplug"
 ARRIVAL_TOLERANCE_MS: Final = 500  # between the demo's reading of the clock and the gateway's
 
-Key = tuple[str, int]  # a device, and the number of its value
+type Key = tuple[str, int]  # a device, and the number of its value
 
 
 @final

@@ -227,7 +227,7 @@ def browse(
             print_error(f"{plc}: note: {note}")
         tags = [tag_of(node) for node in found if node["is_variable"]]
     if csv:
-        typer.echo(write_table(Tag(*map(guarded, Tag._fields, tag, strict=False)) for tag in tags), nl=False)
+        typer.echo(write_table(Tag(*map(guarded, Tag._fields, tag, strict=True)) for tag in tags), nl=False)
     elif cli.printed_json(found):
         return
     elif len(found) > TAGS_MAX:  # a table would take minutes to lay out

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Annotated, NoReturn, TypeVar
+from typing import Annotated, NoReturn
 
 import typer
 
@@ -29,7 +29,6 @@ lazy from gateway.appliance.updates.choice import updater_for
 lazy from gateway.appliance.updates.update_steps import LEAVE, UNHEALTHY
 lazy from gateway.appliance.updates.updater import UpdateError, Updater
 
-R = TypeVar("R")
 ROOT = Path("/")
 TRIAL_S = 2400.0  # an unconfirmed version reboots after 30 minutes
 POLL_S = 2.0

@@ -26,7 +26,7 @@ lazy from cryptography.x509.oid import ExtendedKeyUsageOID
 from gateway.common.errors import os_errors_as, reraised
 from gateway.common.util.files import PRIVATE, locked, make_folder, replace
 
-KeyType = Literal["ec", "rsa"]
+type KeyType = Literal["ec", "rsa"]
 RSA_BITS: Final = 2048  # the size that every embedded TLS stack supports
 DAYS: Final = 825  # default validity
 AUTHORITY_DAYS: Final = 7305

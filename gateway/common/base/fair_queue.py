@@ -5,9 +5,7 @@ member that asks for little is served almost at once, and members that always as
 """
 
 from heapq import heappop, heappush
-from typing import TypeVar, final
-
-T = TypeVar("T")
+from typing import final
 
 
 @final

@@ -1,11 +1,9 @@
 """A FIFO queue that needs almost no memory while empty, as most are."""
 
 from collections.abc import Iterator
-from typing import Final, TypeVar, cast, final
+from typing import Final, cast, final
 
 from mypy_extensions import i64
-
-T = TypeVar("T")
 
 SPARE: Final = 64  # consumed slots before the list is compacted
 

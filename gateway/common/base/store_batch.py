@@ -10,18 +10,18 @@ from typing import Final, final
 FROM_BACKUP: Final = "report.from_backup"  # in meta: 1 in a backup, until its first start
 
 # (sid, client id or "$share/group/filter", kind 0 session 1 shared group, session expiry in s, deadline in ms or 0)
-SessionRow = tuple[int, str, int, int, int]
+type SessionRow = tuple[int, str, int, int, int]
 # (sid, filter, subscription options as one byte, subscription identifier or 0)
-SubscriptionRow = tuple[int, str, int, int]
+type SubscriptionRow = tuple[int, str, int, int]
 # (segment_id, segment_last, targets)
 SegmentRow = tuple[int, int, bytes]
 # A row of the message log with its messages: (id, last log offset, targets, records)
-FullRow = tuple[int, int, bytes, bytes]
+type FullRow = tuple[int, int, bytes, bytes]
 # (sid, or 0 for a counter of the whole broker; name; absolute value)
-CounterRow = tuple[int, str, int]
+type CounterRow = tuple[int, str, int]
 # The result of reading one stored segment: (segment_id, records). Records are None after an I/O error (try later),
 # b"" when the row is missing or corrupt, and PARTIAL followed by the intact records when only some are corrupt.
-ReadRow = tuple[int, bytes | None]
+type ReadRow = tuple[int, bytes | None]
 PARTIAL: Final = b"\xff"
 # A session's counter row of this name is 1 from the loss of some of its rows until its client has been told.
 DAMAGE_COUNTER: Final = "session.incomplete"

@@ -22,8 +22,8 @@ from gateway.common.settings.kinds import Expiries, ValueKind
 from gateway.common.settings.row_kinds import Key, Rows, Unset
 from gateway.common.settings.table import TABLE
 
-Path = Sequence[str]
-Branches = dict[str, Any]
+type Path = Sequence[str]
+type Branches = dict[str, Any]
 
 SETTING, ROW, KEY, TAG, CELL = range(1, 6)  # the lengths of paths
 _ROW_NAMES: Final = ("name", "username", "client_id")  # the first of these keys names a row

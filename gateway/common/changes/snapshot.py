@@ -13,7 +13,7 @@ from gateway.common.settings.row_kinds import Rows
 from gateway.common.settings.table import TABLE
 from gateway.common.util.masking import MASK
 
-Values = dict[str, Any]
+type Values = dict[str, Any]
 """TOML values by dotted name."""
 
 FINGERPRINT: Final = "$secret"  # the key of a stand-in. It tells that a secret has changed, and is never shown.

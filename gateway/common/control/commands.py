@@ -11,7 +11,6 @@ from collections.abc import Mapping, Sequence
 from typing import Literal, Unpack
 
 from gateway.common.control.declaration import command, form_of
-from gateway.common.status.sources import CurrentMessage, OwnedTopic
 lazy from gateway.common.control.results import (
     DoctorFacts,
     Expectation,
@@ -35,7 +34,7 @@ lazy from gateway.common.status.outputs import LastRun, Writing
 lazy from gateway.common.status.process import Bans
 lazy from gateway.common.status.resend import CountPeriod, Resend, UnnamedRun
 lazy from gateway.common.status.sessions import AbandonedRow, EditProgress, QueueExtent, SessionRow
-lazy from gateway.common.status.sources import ForeignSender, Removals, SourceFacts
+lazy from gateway.common.status.sources import CurrentMessage, ForeignSender, OwnedTopic, Removals, SourceFacts
 lazy from gateway.common.status.sparkplug import NodeMessages, NodeRow
 lazy from gateway.common.status.uplinks import ListedUplink, UplinkStatus
 

@@ -1,10 +1,7 @@
 """What makes a control command known to the type checker. Nothing here is checked at run time."""
 
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypeVar
-
-Arguments = ParamSpec("Arguments")
-Result = TypeVar("Result")
+from typing import Any
 
 
 class Call[Result](dict[str, Any]):
@@ -23,6 +20,6 @@ def command[**Arguments, Result](signature: Callable[Arguments, Result]) -> Comm
     return Command(signature.__name__)
 
 
-def form_of(name: str) -> Callable[[Callable[Arguments, Result]], Command[Arguments, Result]]:
+def form_of[**Arguments, Result](name: str) -> Callable[[Callable[Arguments, Result]], Command[Arguments, Result]]:
     """Declare one form of a command whose result depends on which arguments it gets."""
     return lambda signature: Command(name)

@@ -20,7 +20,7 @@ REQUEST_BYTES_MAX: Final = 65_536
 LOG_LINES_MAX: Final = 10_000
 _SILENCE_S: Final = 900.0  # verifying a large file on an SD card reports no progress
 
-Progress = Callable[[int, str], None]
+type Progress = Callable[[int, str], None]
 """(percent, step)"""
 
 

@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple
 
 from gateway.common.base.acl import covers
 
-Cells = dict[str, str]  # those of one tag that are not empty, by column
+type Cells = dict[str, str]  # those of one tag that are not empty, by column
 
 
 class Edited(NamedTuple):

@@ -4,7 +4,7 @@ import dataclasses
 import json
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar, dataclass_transform, final
+from typing import Any, Final, dataclass_transform, final
 
 from gateway.common.base.limits import Limits
 from gateway.common.messages import Message, message
@@ -13,7 +13,6 @@ from gateway.common.settings.kinds import ValueKind
 from gateway.common.util.masking import MASK, mask_address, mask_path, mask_urls
 
 PREFIX: Final = "FOREBAY_"
-T = TypeVar("T")
 _TITLES: dict[type, str] = {}
 _CORE_DEFAULTS: Final = Limits()
 _SHOWN_MAX: Final = 120  # characters of a value in an error
@@ -145,7 +144,7 @@ def _field(entry: Entry) -> Any:
 
 
 @dataclass_transform(kw_only_default=True)
-def group(title: str) -> Callable[[type[T]], type[T]]:
+def group[T](title: str) -> Callable[[type[T]], type[T]]:
     """Declare a class of settings. It gets no generated methods, which would slow down the start of every command."""
 
     def declare(cls: type[T]) -> type[T]:

@@ -24,7 +24,7 @@ TAKEN_NAMES_FILE: Final = "taken_names.json"
 
 _FILE_CHARS_MAX: Final = 1 << 20  # the folder of another gateway may hold anything
 
-TakenNames = dict[str, str]
+type TakenNames = dict[str, str]
 """By the client id of the destination's queue. The name is "" if the setting was empty."""
 
 

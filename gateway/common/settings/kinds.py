@@ -37,7 +37,7 @@ KEY_PREFIX: Final = "keys_"  # what systemd puts before the names of that folder
 _WHOLE = re.compile(r"[+-]?[0-9]{1,30}")  # int() refuses what is far longer
 _QUANTITY = re.compile(r"(\d+(?:\.\d+)?)\s*([A-Za-z]*)")
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 """Host and port; port 0 lets the system choose."""
 
 

@@ -12,7 +12,7 @@ import tomlkit.exceptions
 from gateway.common.settings.sources import parse
 from gateway.common.settings.table import SettingsError
 
-Row = Mapping[str, Any]
+type Row = Mapping[str, Any]
 
 
 def with_rows(path: Path, text: str, rows: Mapping[str, list[Row]]) -> str:

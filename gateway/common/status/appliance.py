@@ -57,7 +57,7 @@ class RestoreStatus(TypedDict):
     actions: list[str]
 
 
-NetworkTable = dict[str, str | int | Sequence[str]]  # the fields of ``Network`` that are set
+type NetworkTable = dict[str, str | int | Sequence[str]]  # the fields of ``Network`` that are set
 
 
 class HostTables(TypedDict):

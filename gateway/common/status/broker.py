@@ -14,7 +14,7 @@ from gateway.common.status.sparkplug import DecodedStatus, MappingStatus, NodeTo
 from gateway.common.status.store import LogStatus, StoreStatus
 from gateway.common.status.uplinks import UplinkStatus
 
-LogLine = tuple[int, int, str, str]  # number, UTC ms, level, text; an array in JSON
+type LogLine = tuple[int, int, str, str]  # number, UTC ms, level, text; an array in JSON
 
 
 class SessionTotals(TypedDict):

@@ -51,4 +51,4 @@ class ExternalEngine(TypedDict):
     applications: list[ApplicationRow]
 
 
-EngineStatus = LocalEngine | ExternalEngine  # ``"state" in engine`` tells them apart
+type EngineStatus = LocalEngine | ExternalEngine  # ``"state" in engine`` tells them apart

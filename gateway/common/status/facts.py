@@ -60,7 +60,7 @@ class Complete(NamedTuple):
     writers: str  # all that the gateway has now, one on each line
 
 
-Fact = Machine | Gap | Sweep | Complete
+type Fact = Machine | Gap | Sweep | Complete
 _KINDS: Final[dict[str, type[Fact]]] = {"machine": Machine, "gap": Gap, "sweep": Sweep, "complete": Complete}
 _NAMES: Final = {kind: name for name, kind in _KINDS.items()}
 _FIELD_TYPES: Final = {kind: list(get_type_hints(kind).values()) for kind in _KINDS.values()}

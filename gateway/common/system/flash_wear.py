@@ -34,7 +34,7 @@ KEY_DAY_MS: Final = "wear.day_ms"
 KEY_BOX: Final = "wear.box.{}"
 KEY_MIRRORED: Final = "wear.mirrored_bytes"  # written by whichever box of a pair was active
 
-Meta = Mapping[str, int | str]
+type Meta = Mapping[str, int | str]
 
 
 class _BoxRow(NamedTuple):

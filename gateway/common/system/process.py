@@ -11,6 +11,8 @@ import sys
 from collections.abc import Callable
 from typing import Final, NoReturn
 
+lazy import uvloop
+
 # A store thread requests the GIL after this time. Each wait costs a wake-up, so a shorter interval wastes CPU time. A
 # longer one can starve the thread, because its wait restarts whenever the loop releases the GIL for a moment.
 SWITCH_INTERVAL_S: Final = 0.001
@@ -31,10 +33,9 @@ LIBC: Final = ctypes.CDLL(None, use_errno=True)
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop]:
     """Return uvloop's event loop factory, or select the standard loop if uvloop is unavailable."""
     try:
-        import uvloop
+        return uvloop.new_event_loop
     except ImportError:
         return asyncio.new_event_loop
-    return uvloop.new_event_loop
 
 
 def raise_descriptor_limit() -> None:

@@ -21,8 +21,7 @@ lazy from gateway.common.util.x509_reader import bundle_or_error
 BYTES_MAX: Final = 1 << 20
 READER_S_MAX: Final = 60
 _FILES_CACHED: Final = 32
-# Before Python 3.11.5, the shorter (?:[^-]|-(?!----))*+ matches wrongly. Debian 12 has 3.11.2.
-_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 #]{1,40})-----((?>[\s\S]*?(?=-----)))-----END \1-----")
+_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 #]{1,40})-----((?:[^-]|-(?!----))*+)-----END \1-----")
 _KEY_LABELS: Final = ("PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "DSA PRIVATE KEY")
 _DECODED_LABELS: Final = ("CERTIFICATE", "X509 CRL", "ENCRYPTED PRIVATE KEY", "PKCS7", "SIGNED DATA", "CMS")
 _HARMLESS_LABELS: Final = ("EC PARAMETERS", "DH PARAMETERS")
@@ -33,7 +32,7 @@ _OTHER_FORMATS: Final = (
 )
 _EXPECTED: Final = "expected certificates, a private key or revocation lists as PEM, DER, PKCS#7 or PKCS#12"
 
-Part = tuple[bytes, str]
+type Part = tuple[bytes, str]
 """One encoded value of a file, and the error to give if it cannot be decoded."""
 
 

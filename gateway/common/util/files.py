@@ -15,7 +15,7 @@ from typing import Final
 lazy import fcntl  # Windows lacks it
 lazy import msvcrt
 
-FileVersion = tuple[int, int, int] | None
+type FileVersion = tuple[int, int, int] | None
 PRIVATE: Final = 0o700  # the mode of the data folder, and of each folder in it
 PUBLIC: Final = 0o777  # less the umask
 BINARY: Final = getattr(os, "O_BINARY", 0)  # for os.open: Windows would otherwise translate line ends

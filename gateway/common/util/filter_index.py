@@ -1,9 +1,7 @@
 """Find the topic filters that overlap a topic or another filter."""
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar, final
-
-T = TypeVar("T")
+from typing import final
 
 
 @final

@@ -7,8 +7,8 @@ from functools import lru_cache
 from math import isfinite
 from typing import Final
 
-Cell = str | int | float | bool | None
-TimeText = Callable[[int | None], str]  # formats UTC milliseconds
+type Cell = str | int | float | bool | None
+type TimeText = Callable[[int | None], str]  # formats UTC milliseconds
 
 _NUMBER: Final = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?")
 # Spreadsheets skip leading blanks and control characters, and some accept the full-width signs.

@@ -4,9 +4,6 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 async def in_thread[T](work: Callable[[], T]) -> T:

@@ -6,5 +6,5 @@ import ssl
 def system_context() -> ssl.SSLContext:
     """Build a client context that trusts the system's CAs."""
     context = ssl.create_default_context()
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, which rejects many private CAs
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # it rejects many private CAs
     return context

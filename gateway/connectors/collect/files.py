@@ -93,7 +93,7 @@ class Database:
         with reraised(Exception, as_=FileError, about=f"{self._path}: cannot be written"):
             with synced(self._path.parent), self._database.atomic():
                 found = [[]] * len(rows) if self._values is None else self._values.of(rows)
-                return sum(map(self._insert, rows, found, strict=False))
+                return sum(map(self._insert, rows, found, strict=True))
 
     def _insert(self, row: Row, values: list[Values]) -> bool:
         """Insert a message with its values, unless it is already stored."""

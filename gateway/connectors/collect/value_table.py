@@ -28,7 +28,7 @@ from sparkplug.topic import COMMANDS, Topic, node_topic
 
 _BIRTH_BYTES_MAX: Final = 67_108_864  # beyond it, the oldest births are forgotten
 
-Values = dict[str, Any]
+type Values = dict[str, Any]
 
 
 class Entry(NamedTuple):

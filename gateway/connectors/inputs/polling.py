@@ -18,7 +18,7 @@ from gateway.connectors.inputs.model import InputError, MeasuredRead, Sample, Si
 from gateway.connectors.inputs.poll_account import Poll, PollAccount
 from gateway.connectors.inputs.schedule import Round, Schedule
 
-Browse = Callable[[str, bool, Choice], Awaitable[list[Node]]]  # like ``Device.browse``
+type Browse = Callable[[str, bool, Choice], Awaitable[list[Node]]]  # like ``Device.browse``
 
 
 class Reader(Protocol):

@@ -175,7 +175,7 @@ class Runner:
                 await self._link.report(self._progress())
 
     async def _cancel_tasks(self) -> None:
-        """The libraries can swallow a cancellation, and so can ``wait_for`` in Python 3.11."""
+        """The libraries can swallow a cancellation."""
         while running := [task for task in self._tasks if not task.done()]:
             for task in running:
                 task.cancel()

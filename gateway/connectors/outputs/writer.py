@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from gateway.common.base.backoff import backoff, longest_pause_s
 from gateway.common.status import failures
@@ -22,14 +22,12 @@ from gateway.connectors.outputs.fact_writer import FactWriter
 from gateway.connectors.outputs.loss_watch import LossWatch
 from gateway.connectors.outputs.refusal_search import RefusalSearch
 
-T = TypeVar("T")
-
 RETRY_S, RETRY_S_MAX = 0.25, 10.0
 RETRY_AFTER_S_MAX: Final = 300.0  # of a pause that the server asks for
 QUIET_ATTEMPTS: Final = 1  # the server may merely have closed an idle connection
 DIVISIONS_MAX: Final = 24  # in one search for refused points; enough to find the first
 
-Refusals = dict[int, RefusedValuesError]
+type Refusals = dict[int, RefusedValuesError]
 """By the index of the point."""
 
 
@@ -134,7 +132,7 @@ class Writer:
             if receipt is not None:
                 await asyncio.to_thread(self._database.write, [], receipt)
 
-    async def _until_answered(self, request: Callable[[], Awaitable[T]]) -> T:
+    async def _until_answered[T](self, request: Callable[[], Awaitable[T]]) -> T:
         began, attempts = time.monotonic(), 0
         try:
             while True:

@@ -8,7 +8,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from gateway.common.errors import os_errors_as
 from gateway.common.util.files import remove_durably, replace_durably
@@ -16,7 +16,6 @@ from sparkplug._republish.sources import StoredBirth, StoredData
 from sparkplug.sequence import SEQ_COUNT
 
 _VERSION: Final = 1
-_T = TypeVar("_T")
 
 
 class StateFileError(Exception):
@@ -80,7 +79,7 @@ def _early_of(found: dict[str, Any]) -> list[StoredData]:
     ]
 
 
-def _read[T](path: Path, convert: Callable[[dict[str, Any]], _T]) -> _T | None:
+def _read[T](path: Path, convert: Callable[[dict[str, Any]], T]) -> T | None:
     try:
         text = path.read_text(encoding="utf-8")
     except FileNotFoundError:

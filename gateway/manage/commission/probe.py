@@ -45,8 +45,8 @@ class OutputLine:
     text: str
 
 
-Output = ConnectionAction | Question | OutputLine
-Script = Generator[None]
+type Output = ConnectionAction | Question | OutputLine
+type Script = Generator[None]
 
 
 @final

@@ -65,7 +65,7 @@ class Message:
     integers: dict[str, tuple[int, ...]] = field(default_factory=dict)
 
 
-Sighting = Connected | Closed | Refused | Message
+type Sighting = Connected | Closed | Refused | Message
 
 
 @final

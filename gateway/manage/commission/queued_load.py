@@ -11,7 +11,7 @@ from gateway.common.status.store import StoreStatus
 from gateway.common.util.units import figure
 from gateway.manage.commission.sizing import Load
 
-Row = Mapping[str, Any]
+type Row = Mapping[str, Any]
 
 ENTRY_BYTES: Final = 32  # that the store counts beside each message in lasts_s and stored_share
 DECODED_BYTES: Final = 220  # a decoded metric, if no queue shows its size

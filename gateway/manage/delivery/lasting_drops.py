@@ -10,7 +10,7 @@ from gateway.broker.report.query import Query
 from gateway.manage.delivery.stored_report import read_stored
 from gateway.manage.gateway import Gateway
 
-Lacking = Mapping[str, Mapping[str, int]]  # by the client id of a queue, and by the reason of the drop
+type Lacking = Mapping[str, Mapping[str, int]]  # by the client id of a queue, and by the reason of the drop
 
 
 def read_lacking(gateway: Gateway) -> Lacking:

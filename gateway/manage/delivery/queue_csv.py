@@ -24,7 +24,7 @@ from gateway.connectors.collect.value_table import Entry, ValueTable
 from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
 
-Named = tuple[Waiting, list[KnownBirth]]  # a message, and the births that name it
+type Named = tuple[Waiting, list[KnownBirth]]  # a message, and the births that name it
 
 
 def table_for_queue(gateway: Gateway, client_id: str, asked: Options | None) -> ValueTable:

@@ -8,7 +8,7 @@ import hashlib
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from typing import Final, TypeVar
+from typing import Final
 
 from gateway.broker.machines.identity import Machines
 from gateway.broker.machines.sources import ANY
@@ -37,8 +37,7 @@ from gateway.common.status.report import (
 )
 from gateway.manage.machines.source_directory import QUIET_MS
 
-Row = GapRow | InterruptionRow | DoublesRow
-R = TypeVar("R", bound=Row)
+type Row = GapRow | InterruptionRow | DoublesRow
 
 MACHINES_MAX: Final = 50  # that one row lists
 NAMED_MAX: Final = 10  # in a text

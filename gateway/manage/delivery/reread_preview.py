@@ -48,7 +48,7 @@ class _Row(NamedTuple):
     address: str  # the name that the device has sent
 
 
-_Rows = dict[_Key, _Row]
+type _Rows = dict[_Key, _Row]
 
 
 def differences(

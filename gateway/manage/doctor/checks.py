@@ -11,14 +11,12 @@ import functools
 import importlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple, ParamSpec, TypeVar, final
+from typing import Any, Final, NamedTuple, final
 
 from gateway.common.problems.problem import Found
 from gateway.manage.doctor.snapshot_index import Case
 from gateway.manage.gateway import Gateway
 
-_Inputs = ParamSpec("_Inputs")
-_Result = TypeVar("_Result", bound=Iterable[Found])
 # These have no checks, and the health rarely needs them.
 _LOADED_ON_DEMAND: Final = ("machine_names", "machine_tables", "rated_nodes", "sample_review", "survey")
 
@@ -31,13 +29,13 @@ class Known(NamedTuple):
 @final
 class CheckList[**Inputs]:
     def __init__(self) -> None:
-        self._checks: list[Callable[_Inputs, Iterable[Found]]] = []
+        self._checks: list[Callable[Inputs, Iterable[Found]]] = []
 
-    def __call__(self, check: Callable[_Inputs, _Result]) -> Callable[_Inputs, _Result]:
+    def __call__[Result: Iterable[Found]](self, check: Callable[Inputs, Result]) -> Callable[Inputs, Result]:
         self._checks.append(check)
         return check
 
-    def run(self, *inputs: _Inputs.args, **named: _Inputs.kwargs) -> list[Found]:
+    def run(self, *inputs: Inputs.args, **named: Inputs.kwargs) -> list[Found]:
         _load_checks()
         return [found for check in self._checks for found in check(*inputs, **named)]
 

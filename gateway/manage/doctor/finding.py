@@ -5,7 +5,7 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 
 from gateway.common.problems.findings import SEVERITIES
 from gateway.common.problems.problem import Found, filled, parameters
@@ -14,7 +14,6 @@ YES: Final = "yes"
 NO: Final = "no"
 ONLY_WHILE: Final = "only_while"
 _FOR_TEXT: Final = ("problem", "subject", "variant", "what_parts", "condition", "faults")
-_Row = TypeVar("_Row", "Finding", "Flow")
 
 
 @final
@@ -135,7 +134,7 @@ def _plain(row: Finding | Flow, left_out: tuple[str, ...]) -> dict[str, Any]:
     return {name: getattr(row, name) for name in row.__slots__ if name not in left_out}
 
 
-def _restored[Row: ("Finding", "Flow")](kind: type[_Row], sent: Mapping[str, Any]) -> _Row:
+def _restored[Row: (Finding, Flow)](kind: type[Row], sent: Mapping[str, Any]) -> Row:
     """Undo ``_plain`` and JSON. A gateway of another release may send other fields."""
     known: dict[str, Any] = {name: sent[name] for name in kind.__slots__ if name in sent}
     known |= {name: tuple(value) for name, value in known.items() if isinstance(value, list)}

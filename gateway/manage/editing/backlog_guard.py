@@ -107,7 +107,7 @@ def _stored(database: Path, owner: Owner) -> Backlog:
 
 def _queues(gateway: Gateway, before: _QueueRules, after: _QueueRules) -> Iterator[str]:
     for backlog in _backlogs(
-        gateway, lambda owner: any(map(_is_lower, after.of(owner), before.of(owner), strict=False))
+        gateway, lambda owner: any(map(_is_lower, after.of(owner), before.of(owner), strict=True))
     ):
         if not backlog.messages:
             continue

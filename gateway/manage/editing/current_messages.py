@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+from itertools import batched
 from typing import Final
 
 from gateway.broker.core.model.message import Message
@@ -25,4 +26,4 @@ def current_messages(gateway: Gateway, filters: list[str]) -> list[StoredMessage
 
 
 def batches(filters: list[str]) -> list[list[str]]:
-    return [filters[start : start + FILTERS_ASKED_MAX] for start in range(0, len(filters), FILTERS_ASKED_MAX)]
+    return [list(some) for some in batched(filters, FILTERS_ASKED_MAX, strict=False)]

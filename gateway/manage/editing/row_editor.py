@@ -5,7 +5,7 @@ An operation collects all its changes in one ``Edit``, and saves that once. It h
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, TypedDict, TypeVar, final
+from typing import Any, Final, Protocol, TypedDict, final
 
 from gateway.common.errors import RefusedError, UsageError
 from gateway.common.messages import message
@@ -29,28 +29,25 @@ class _Named(Protocol):
     def name(self) -> str: ...
 
 
-R_co = TypeVar("R_co", bound=_Named, covariant=True)
-
-
 @final
 @dataclass(frozen=True)
-class RowKind[R_co: _Named]:
+class RowKind[R: _Named]:
     table: str  # its name in the settings, and its command
-    parse_row: Callable[[Row, str], R_co]
+    parse_row: Callable[[Row, str], R]
     refuses_shared_name: bool = False  # with another destination; released scripts may share the names of other kinds
 
-    def find(self, settings: Settings, name: str) -> R_co | None:
-        rows: Sequence[R_co] = getattr(settings, self.table)
+    def find(self, settings: Settings, name: str) -> R | None:
+        rows: Sequence[R] = getattr(settings, self.table)
         return next((row for row in rows if row.name == name), None)
 
-    def named(self, settings: Settings, name: str) -> R_co:
+    def named(self, settings: Settings, name: str) -> R:
         """Like ``find``, but raises UsageError if there is no such row."""
         if (row := self.find(settings, name)) is not None:
             return row
         advice = "; forebay {kind} list shows them"
         raise UsageError(message("not_found", "{name}: no such {kind}", advice=advice, name=name, kind=self.table))
 
-    def parsed(self, given: Row) -> R_co:
+    def parsed(self, given: Row) -> R:
         """Raises UsageError."""
         try:
             return self.parse_row(given, "")

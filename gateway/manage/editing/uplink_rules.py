@@ -5,7 +5,7 @@ from typing import Any
 
 from gateway.common.base.uplink_config import BOTH, IN, OUT
 
-RuleTable = dict[str, Any]
+type RuleTable = dict[str, Any]
 
 
 def local_filter(rule: RuleTable) -> str:

@@ -26,7 +26,7 @@ class _Leaf:
         self.text, self.line = text, line
 
 
-_Tree = dict[str, "_Leaf | _Tree"]
+type _Tree = dict[str, _Leaf | _Tree]
 
 
 def read(text: str, maps: Set[str]) -> list[FileSetting]:

@@ -27,7 +27,7 @@ OF_LISTENER: Final = frozenset(
 )
 SECURITY: Final = frozenset({"allow_anonymous", "password_file", "acl_file"})  # per listener with per_listener_settings
 
-Setter = Callable[[str, object, Line], None]  # takes our setting, its value, and the line that it comes from
+type Setter = Callable[[str, object, Line], None]  # takes our setting, its value, and the line that it comes from
 
 
 def refuse(line: Line, why: str) -> NoReturn:

@@ -20,7 +20,7 @@ _TRUSTED: Final = (
     "as in mosquitto, a client can state any user name and gets that user's rules, because there is no password file"
 )
 
-Rules = list[dict[str, str]]
+type Rules = list[dict[str, str]]
 
 
 class _Realm(TypedDict, total=False):

@@ -7,7 +7,7 @@ from typing import Any, Final
 from gateway.broker_access.control_client import ControlConnection
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.control import commands
-from gateway.common.control.declaration import Call, Result
+from gateway.common.control.declaration import Call
 from gateway.common.control.results import OpenedProbe
 from gateway.manage.gateway import Gateway
 from gateway.manage.held import Held
@@ -63,6 +63,6 @@ def record_figures(gateway: Gateway, node: str, figures: dict[str, int | None]) 
     gateway.ask(commands.sparkplug_note, node=node, measured=figures)
 
 
-def _ask(id: str, request: Call[Result]) -> Result:
+def _ask[Result](id: str, request: Call[Result]) -> Result:
     with _probes.use(id) as connection:
         return connection.ask(request)

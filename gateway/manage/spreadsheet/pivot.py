@@ -44,7 +44,7 @@ class Column(NamedTuple):
     sheet: str = ""
 
 
-Reading = Sequence[str]  # the cells "value", "datatype" and "quality" of the CSV export
+type Reading = Sequence[str]  # the cells "value", "datatype" and "quality" of the CSV export
 
 
 class SheetRow(NamedTuple):

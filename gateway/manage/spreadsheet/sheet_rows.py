@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 from xml.sax.saxutils import escape
 
-Content = float | bool | str
+type Content = float | bool | str
 NO_STYLE: Final = 0
 _ROWS_END: Final = "</sheetData>"
 

@@ -5,11 +5,9 @@ Messages of one topic and of a similar size have about as many values per byte, 
 
 import dataclasses
 from collections.abc import Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from gateway.manage.spreadsheet import pivot
-
-T = TypeVar("T")
 
 SAMPLE_EVERY: Final = 50  # messages of one kind
 KINDS_MAX: Final = 50_000

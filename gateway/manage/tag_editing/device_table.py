@@ -43,8 +43,8 @@ from gateway.manage.tag_editing.table import CellFault, Cells, EditedRow, LastVa
 
 _OTHERS_MAX: Final = 256
 _NAMES_MAX: Final = 5
-_Rows = dict[tuple[str, str], SourceTag]  # by address and topic
-_Sent = dict[str, dict[str, LiveValue]]  # by address, and then by topic or Sparkplug device
+type _Rows = dict[tuple[str, str], SourceTag]  # by address and topic
+type _Sent = dict[str, dict[str, LiveValue]]  # by address, and then by topic or Sparkplug device
 
 
 @final

@@ -9,8 +9,8 @@ from gateway.common.settings.groups.source_tags import SourceTag
 from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import Tag
 
-AnyTag = Tag | SourceTag
-Cells = dict[str, str]  # by column
+type AnyTag = Tag | SourceTag
+type Cells = dict[str, str]  # by column
 
 
 class LastValue(TypedDict):

@@ -55,7 +55,7 @@ class Meaning(NamedTuple):
     scale: str = ""
 
 
-Meanings = Mapping[str, Meaning]  # by the vendor's plain name
+type Meanings = Mapping[str, Meaning]  # by the vendor's plain name
 
 
 def parse_types(text: str) -> Meanings:

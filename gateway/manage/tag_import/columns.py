@@ -41,7 +41,7 @@ ROLES: Final = (
 )
 BLANKS: Final = ("", "-", "--", "–", "—", "/", "N/A", "n/a", "<No Value>")
 
-Named = Mapping[str, str]  # the user's roles, by the plain heading or by a position such as #2
+type Named = Mapping[str, str]  # the user's roles, by the plain heading or by a position such as #2
 
 # The headings that vendors use, beside our own. They are compared without any part in brackets.
 _VENDOR_HEADINGS: Final = {

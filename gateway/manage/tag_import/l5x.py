@@ -30,7 +30,7 @@ _INSTRUCTIONS: Final = ["Controller", "AddOnInstructionDefinitions"]
 _DECLARED_MEMBERS: Final = (["Members", "Member"], ["Parameters", "Parameter"], ["LocalTags", "LocalTag"])
 _STRUCTURES: Final = ("Structure", "StructureMember")  # in the stored values of a tag
 
-Attributes = Mapping[str, str]
+type Attributes = Mapping[str, str]
 
 
 class ExportedTag(NamedTuple):

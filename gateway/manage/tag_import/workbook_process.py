@@ -40,7 +40,7 @@ _MERGED: Final = re.compile(rb"""mergeCell\s+ref=["']([A-Z]+[0-9]+:[A-Z]+[0-9]+)
 _BIT_1_OR_10: Final = re.compile(r"[0-9]{5,6}\.1")  # a Modbus address
 _FORMULA: Final = re.compile(rb"[<:]f[ >/]")
 
-Rows = list[list[str]]
+type Rows = list[list[str]]
 
 
 @final

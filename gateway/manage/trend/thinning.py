@@ -7,7 +7,7 @@ from gateway.manage.trend.samples import TrendSample
 from gateway.values.model import GOOD
 
 COLUMNS: Final = 1200  # about one for each pixel
-_Numbered = tuple[int, TrendSample]  # with its order of arrival; making a Point of every sample would be slower
+type _Numbered = tuple[int, TrendSample]  # with its order of arrival; making a Point of every sample would be slower
 
 
 class Point(NamedTuple):

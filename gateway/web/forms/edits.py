@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 WAS: Final = "was"  # the hidden field with a digest of each text that the form began with
-Texts = Mapping[str, str]
+type Texts = Mapping[str, str]
 
 
 def began_with(posted: Texts, present: Texts) -> dict[str, str]:

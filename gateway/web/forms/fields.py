@@ -11,7 +11,7 @@ from gateway.common.util.working_hours import lacks_zone, with_gateway_zone
 from gateway.web.render import Values
 from gateway.web.views.times import local, zone
 
-Options = tuple[tuple[str, str], ...]  # each value with its text
+type Options = tuple[tuple[str, str], ...]  # each value with its text
 ON: Final = "on"
 _WHOLE_FILE: Final = "file;base64,"  # file_field.js puts this and the bytes of a workbook or an L5X file into a field
 

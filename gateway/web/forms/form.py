@@ -40,7 +40,7 @@ class Note(NamedTuple):
     link: Link | None = None
 
 
-Cell = str | tuple[Link, ...]
+type Cell = str | tuple[Link, ...]
 
 
 class Table(NamedTuple):

@@ -4,11 +4,10 @@ import asyncio
 import inspect
 import time
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 TIMEOUT_S: Final = 120.0  # for something that must happen: a busy machine is no finding
 
-T = TypeVar("T")
 Explanation = str | Callable[[], object]
 
 

@@ -1,6 +1,6 @@
 """In-memory uplinks: a gateway with a scripted remote broker, or two connected gateways."""
 
-from typing import TypeVar, final
+from typing import final
 
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.common.base.uplink_config import Event, Login, Rule, Uplink
@@ -23,8 +23,6 @@ from gateway.mqtt.packets import (
 from tests.support.core.core_rig import broker
 from tests.support.core.memory import MemoryBroker, MemoryLink
 
-P = TypeVar("P", bound=Packet)
-
 
 @final
 class Peer:
@@ -45,7 +43,7 @@ class Peer:
         found, self.waiting = self.waiting, []
         return found
 
-    def expect(self, kind: type[P]) -> P:
+    def expect[P: Packet](self, kind: type[P]) -> P:
         """Check that the next packet is of this kind."""
         found = self.packets()
         assert found, f"no {kind.__name__} came"

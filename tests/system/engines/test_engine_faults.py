@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, TypeVar, final
+from typing import Any, final
 
 import nats
 import pytest
@@ -28,8 +28,6 @@ from tests.support.peers.required import require
 from tests.support.process.harness import Server
 from tests.system.engines.gateway_with_engine import WAIT_S, GatewayWithEngine, numbers
 from tests.system.relay import Relay
-
-T = TypeVar("T")
 
 
 @final

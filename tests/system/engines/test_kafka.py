@@ -6,7 +6,7 @@ import os
 import random
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
@@ -26,8 +26,6 @@ waits_for_a_timeout = pytest.mark.parametrize("timeout_s", [3])
 PACK: Final = 20
 TIMEOUT_S: Final = 30  # a Kafka that has just started on a busy machine takes seconds to answer
 KILLS: Final = int(os.environ.get("FOREBAY_KAFKA_KILLS", "1"))
-
-T = TypeVar("T")
 
 
 @pytest.fixture

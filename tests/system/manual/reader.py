@@ -123,7 +123,7 @@ class Reader:
             return str(error)
         cells = [list(map(_as_in_psql, row)) for row in rows]
         widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-        return "".join(" | ".join(map(str.ljust, row, widths, strict=False)).rstrip() + "\n" for row in cells)
+        return "".join(" | ".join(map(str.ljust, row, widths, strict=True)).rstrip() + "\n" for row in cells)
 
     def run(self, line: str) -> str:
         """Run one line, and return what it prints, with the page's addresses."""

@@ -14,7 +14,7 @@ Timers are never cancelled: their handlers check whether they still apply. A new
 
 from collections.abc import Callable
 from heapq import heappush
-from typing import Final, TypeVar, cast, final
+from typing import Final, cast, final
 
 from mypy_extensions import i64
 
@@ -57,8 +57,6 @@ from gateway.common.base.topic_priority import Priorities
 from gateway.common.base.topics import Trie
 from gateway.mqtt.packets import PUBCOMP, PUBLISH
 
-Part = TypeVar("Part")
-
 # After a crash, an uplink or engine gets the messages since its last checkpoint again, so it has frequent ones.
 CHECKPOINT_ACKS: Final = 16
 CHECKPOINT_MS: Final = 5  # minimum interval between checkpoints
@@ -92,7 +90,7 @@ class SegmentRead:
         self.size: i64 = 0  # bytes to evict from each queue in ``sharing_backlogs``
 
 
-ReadHandler = Callable[["Core", SegmentRead, int], list[Backlog]]
+type ReadHandler = Callable[[Core, SegmentRead, int], list[Backlog]]
 
 
 @final
@@ -395,14 +393,14 @@ class Core:
         self.acks_to_send: list[Connection] = []  # connections with acknowledgements to send in this loop iteration
         self.converter = features.make_converter(self)
 
-    def state(self, make: Callable[[], Part]) -> Part:
+    def state[Part](self, make: Callable[[], Part]) -> Part:
         """Return the state of a feature, which is this core's only instance of the class ``make``."""
         found = self._parts.get(make)
         if found is None:
             found = self._parts[make] = make()
         return cast(Part, found)
 
-    def port(self, make: Callable[[Core], Part]) -> Part:
+    def port[Part](self, make: Callable[[Core], Part]) -> Part:
         """Return this core's only instance of the class ``make``, through which services use the core."""
         found = self._parts.get(make)
         if found is None:

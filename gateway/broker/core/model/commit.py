@@ -33,7 +33,7 @@ COPIED: Final = 8  # the copies of the messages that a session has set aside are
 MESSAGE_OVERHEAD: Final = 32  # bytes that a message counts beyond its size
 
 # What compaction has removed from a segment: (segment, messages, bytes, bytes on disk)
-Shrinkage = tuple[Segment, int, int, int]
+type Shrinkage = tuple[Segment, int, int, int]
 
 
 @final

@@ -48,7 +48,7 @@ CONFIRMED: Final = 5  # cancels UNCONFIRMED
 DELIVERED: Final = -1  # not a loss: only a copy that was no longer needed is dropped
 
 # Some messages of a queue: (first arrival time, last arrival time, count). Times are UTC ms; a first of 0 is unknown.
-ArrivalRange = tuple[int, int, int]
+type ArrivalRange = tuple[int, int, int]
 
 
 @final

@@ -25,7 +25,7 @@ _LIFE_SIGNS: Final = ("NDATA", "DDATA", "NBIRTH", "DBIRTH")  # the Sparkplug mes
 PREFIXES_MAX: Final = 500  # first levels that get a name when the other names are used up; the rest share "#"
 
 # (time of the first message, time of the last, number of messages, longest pause between two of them)
-RunRow = tuple[int, int, int, int]
+type RunRow = tuple[int, int, int, int]
 
 
 @final

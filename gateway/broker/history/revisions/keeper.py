@@ -52,8 +52,8 @@ class RevisionKeeper:
         """
         past = self._port.past
         for correction in self._corrections_for(receiver, topic, tuple(reread), periods):
-            until = end if correction.end is None else LogPosition(*map(min, end, correction.end, strict=False))
-            since = LogPosition(*map(max, first, correction.start, strict=False))
+            until = end if correction.end is None else LogPosition(*map(min, end, correction.end, strict=True))
+            since = LogPosition(*map(max, first, correction.start, strict=True))
             if correction.timeline.assign(correction.digest, since, until):
                 self._is_corrected = True
                 past.end_offset, past.end_utc = max(past.end_offset, until.offset), max(past.end_utc, until.utc)

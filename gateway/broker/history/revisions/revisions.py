@@ -240,9 +240,9 @@ class Revisions:
 
     def _by_period(self, whole: Correction, periods: Sequence[CountPeriod]) -> Iterator[Correction]:
         for first, end, digest in tables_by_period(self.texts, whole.filter, whole.digest, periods):
-            until = LogPosition(*map(min, end, whole.end, strict=False)) if end and whole.end else end or whole.end
+            until = LogPosition(*map(min, end, whole.end, strict=True)) if end and whole.end else end or whole.end
             yield whole._replace(
-                digest=digest, start=LogPosition(*map(max, first, whole.start, strict=False)), end=until
+                digest=digest, start=LogPosition(*map(max, first, whole.start, strict=True)), end=until
             )
 
     def filters_of(self, sources: Collection[str]) -> list[str]:

@@ -26,7 +26,7 @@ STALLED_S: Final = 60  # without progress of a Sparkplug replay
 RECONNECT_S: Final = 60  # that a line gets after this gateway has started
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
 
-Active = Mapping[Key, Found]
+type Active = Mapping[Key, Found]
 
 
 class Observed(NamedTuple):

@@ -55,7 +55,7 @@ PROBLEMS: Final = (
 OF_CHANGES: Final = (catalogue.PAYLOAD_UNREADABLE, catalogue.NEVER_READABLE, catalogue.NUMBER_BECAME_TEXT)
 OF_CLOCKS: Final = (catalogue.DEVICE_CLOCK, catalogue.DEVICE_CLOCK_STOPPED)
 
-_Siblings = dict[tuple[Problem, str, str], list[Found]]  # by problem, filter and the subject that they would share
+type _Siblings = dict[tuple[Problem, str, str], list[Found]]  # by problem, filter and the subject that they would share
 
 
 class _Dated(NamedTuple):

@@ -5,7 +5,7 @@ import re
 import ssl
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 from urllib.parse import SplitResult, unquote, urlsplit
 
 import urllib3
@@ -24,7 +24,6 @@ _ANSWER_BYTES_MAX: Final = 8192
 _WORDS_CHARS_MAX: Final = 200
 _SECRET_CHARS_MIN: Final = 4
 _DISK_ERRORS: Final = (errno.EIO, errno.EUCLEAN, errno.EBADMSG)  # the last two: a corrupt file system
-T = TypeVar("T")
 
 
 @final

@@ -10,7 +10,6 @@ import itertools
 import random
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
-from types import MappingProxyType
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.client.engine_state import EngineEvent
@@ -372,7 +371,7 @@ class Driver:
             batch.append(queue.popleft())
         return batch
 
-    def _on_stored(self, n: int, undelivered: Mapping[int, str] = MappingProxyType({}), /) -> None:
+    def _on_stored(self, n: int, undelivered: Mapping[int, str] = frozendict(), /) -> None:
         """Acknowledge the first ``n`` records of the batch. ``undelivered`` has causes of failure, by number."""
         done = self._batch[self._stored : n]
         self._stored = n

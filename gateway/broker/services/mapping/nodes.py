@@ -17,7 +17,7 @@ from sparkplug.sequence import SEQ_COUNT
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from sparkplug.topic import NodeId, topic_of
 
-Message = tuple[str, bytes]  # topic and payload
+type Message = tuple[str, bytes]  # topic and payload
 
 DATA_METRICS: Final = 1000  # a series of samples is published in parts of this size
 _UINT64: Final = (1 << 64) - 1

@@ -1,10 +1,9 @@
 """Work that is done in steps, between which the caller may let the event loop run."""
 
 from collections.abc import Generator
-from typing import Final, TypeVar
+from typing import Final
 
-T = TypeVar("T")
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 
 STEP_VALUES: Final = 200  # handled in one step
 

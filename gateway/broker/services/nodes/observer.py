@@ -36,7 +36,7 @@ _STATE_PREFIXES: Final = ("spBv1.0/STATE/", "STATE/")
 _JOINED_WINDOWS: Final = 4  # the latest, one of which a drop may extend
 _CLIENT_IDS_MAX: Final = 100
 
-Counts = dict[str, dict[str, list[int]]]  # device ("" = the node) -> message type -> how many at QoS 0, 1, 2
+type Counts = dict[str, dict[str, list[int]]]  # device ("" = the node) -> message type -> how many at QoS 0, 1, 2
 
 
 class Absence(NamedTuple):

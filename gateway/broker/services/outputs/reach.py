@@ -20,7 +20,7 @@ FORMERS_MAX: Final = 16  # beyond it, the one that has left first is forgotten
 TOPICS_MAX: Final = 256  # beyond it, the filters that ended first are forgotten
 PERIODS_MAX: Final = 256  # beyond it, the closest periods are joined
 
-Period = tuple[int, int]
+type Period = tuple[int, int]
 
 
 @final

@@ -39,7 +39,7 @@ KEPT_BYTES_MAX: Final = 32 << 20  # of the messages with the last values
 ANSWER_MS: Final = 15_000  # for a rebirth, beside a second for each node that is asked
 DEVICE_BIRTHS_S: Final = 2.0  # for the DBIRTHs that follow an NBIRTH
 
-Enqueue = Callable[[Message, Message], Awaitable[None]]  # takes an original and its copy
+type Enqueue = Callable[[Message, Message], Awaitable[None]]  # takes an original and its copy
 
 
 class _Snapshot(NamedTuple):

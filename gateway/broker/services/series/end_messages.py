@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import batched
 from typing import Final, NamedTuple
 
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place
@@ -169,8 +170,8 @@ def input_payloads(rows: LastRows, former: Mapping[str, str], present: Mapping[s
             time = now if known is None else max(now, known.time + 1)
             metric: dict[str, object] = {"name": name, "value": None, "timestamp": time, "quality": BAD}
             metrics.append(metric | {"unit": unit} if unit else metric)
-    for start in range(0, len(metrics), _TAGS_MAX):
-        yield _json({"metrics": metrics[start : start + _TAGS_MAX]})
+    for some in batched(metrics, _TAGS_MAX, strict=False):
+        yield _json({"metrics": some})
 
 
 def _json(document: object) -> bytes:

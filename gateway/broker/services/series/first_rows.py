@@ -5,7 +5,8 @@ node is asked for a rebirth, and any other series waits for the next message.
 """
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from itertools import batched
 from typing import Final, NamedTuple
 
 from gateway.broker.machines.sources import data_topic
@@ -89,12 +90,12 @@ def messages_for_first_rows(firsts: list[FirstRow]) -> Iterator[EndMessage]:
     for first in firsts:
         by_topic.setdefault(first.topic, []).append(first)
     for topic, own in by_topic.items():
-        for start in range(0, len(own), VALUES_MAX):
+        for some in batched(own, VALUES_MAX, strict=False):
             make = _sparkplug_message if topic.startswith(SPARKPLUG) else _plain_message
-            yield make(topic, own[start : start + VALUES_MAX])
+            yield make(topic, some)
 
 
-def _plain_message(topic: str, firsts: list[FirstRow]) -> EndMessage:
+def _plain_message(topic: str, firsts: Sequence[FirstRow]) -> EndMessage:
     """The payload reader knows these fields in this order, whatever the reading options are."""
     metrics = [
         {
@@ -111,7 +112,7 @@ def _plain_message(topic: str, firsts: list[FirstRow]) -> EndMessage:
     return EndMessage(topic, json.dumps({"metrics": metrics}, separators=(",", ":")).encode(), encode_ends(FIRST_ROWS))
 
 
-def _sparkplug_message(topic: str, firsts: list[FirstRow]) -> EndMessage:
+def _sparkplug_message(topic: str, firsts: Sequence[FirstRow]) -> EndMessage:
     """It carries its own definitions, so it needs no birth. Each type is the widest of its kind."""
     data, definitions = Payload(), Payload()
     data.timestamp = max(first.time for first in firsts)

@@ -13,7 +13,7 @@ _SOURCES_ROW: Final = ROW_PREFIX + "sources"
 _SILENCES_ROW: Final = ROW_PREFIX + "silences"
 _INPUT_ROW: Final = ROW_PREFIX + "input "  # followed by its topic
 
-Units = dict[str, str]  # by the name of a tag
+type Units = dict[str, str]  # by the name of a tag
 
 
 class Retirement(NamedTuple):

@@ -31,7 +31,7 @@ lazy from gateway.broker.net.websocket import ClientWebSocket
 BYTES_ACKED_AT: Final = 120  # offset of tcpi_bytes_acked in struct tcp_info
 NAMES_MAX: Final = 256  # host names whose failed addresses are remembered
 
-StepReporter = Callable[[str, str], None]
+type StepReporter = Callable[[str, str], None]
 """Gets the name of a step that worked, and what came of it."""
 
 # By host and port, the IP addresses that have failed, the latest last. All connections of the process share it.

@@ -39,7 +39,7 @@ _NEWEST_SEGMENTS: Final = 2000  # rows that ``newest`` reads at most
 
 _log: Final = logging.getLogger("forebay.store")
 
-Warn = Callable[[str], None]
+type Warn = Callable[[str], None]
 
 
 @final

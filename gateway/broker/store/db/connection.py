@@ -8,7 +8,7 @@ from typing import Final, final
 
 from gateway.broker.store.db.damage.read_errors import reading
 
-Connect = Callable[[], sqlite3.Connection]
+type Connect = Callable[[], sqlite3.Connection]
 
 PAGE_BYTES: Final = 4096
 DATABASE: Final = "forebay.db"

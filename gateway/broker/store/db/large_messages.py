@@ -7,13 +7,11 @@ delayed message id.
 import json
 import sqlite3
 from collections.abc import Mapping
-from typing import Final, TypeVar
+from typing import Final
 from zlib import crc32
 
 from gateway.broker.store.db.segment_row import BLOCK_LOSS_BYTES, padding_for
 from gateway.broker.store.db.totals import ADD_TO_LARGE_ROWS
-
-K = TypeVar("K", str, int)
 
 LARGE_BYTES: Final = BLOCK_LOSS_BYTES // 8
 

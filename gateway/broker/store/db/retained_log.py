@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from gateway.broker.core.model.record_format import Corrupt, RecordReader, text
 from gateway.broker.store.db.compression import unseal
 
-Changes = dict[str, bytes | None]  # same form as Batch.retained
+type Changes = dict[str, bytes | None]  # same form as Batch.retained
 
 DELETE: Final = "DELETE FROM retained_log WHERE id = ?"
 

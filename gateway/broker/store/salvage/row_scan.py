@@ -34,9 +34,9 @@ from gateway.broker.store.db.totals import (
 )
 from gateway.broker.store.salvage.last_offsets import correct_last_offsets
 
-Value = int | bytes
-Row = tuple[object, ...]
-Bound = tuple[str, Row]  # a condition and its parameters
+type Value = int | bytes
+type Row = tuple[object, ...]
+type Bound = tuple[str, Row]  # a condition and its parameters
 
 
 class _Segment(NamedTuple):

@@ -21,7 +21,7 @@ _FRAME: Final = struct.Struct(">II8sII")  # page, size of the database if it com
 _FRAME_BYTES: Final = _FRAME.size + PAGE_BYTES
 _SALT_FRAMES: Final = 4  # later frames may be left from an earlier use of the file
 
-_Sum = tuple[int, int]
+type _Sum = tuple[int, int]
 
 
 class _Frame(NamedTuple):

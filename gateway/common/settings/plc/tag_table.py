@@ -6,13 +6,11 @@ import io
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from gateway.common.errors import reraised
 from gateway.common.util.text import TextError
 from gateway.common.util.text import decode as decode_text
-
-T = TypeVar("T")
 
 TAGS_MAX: Final = 20_000
 NAME_CHARS_MAX: Final = 512
@@ -21,8 +19,8 @@ _TITLE_ROWS_MAX: Final = 20
 _REQUIRED: Final = ("name", "address")
 SEPARATORS: Final = ",;\t|"
 
-Lines = Iterator[tuple[int, list[str]]]  # the number and the cells of each line
-ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, and None for an unknown one
+type Lines = Iterator[tuple[int, list[str]]]  # the number and the cells of each line
+type ColumnOf = Callable[[str], str | None]  # gives "" for the heading of comments, and None for an unknown one
 
 
 class TagError(ValueError):

@@ -7,7 +7,7 @@ import struct
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, final
 
 import pylogix
 from pylogix import lgx_comm
@@ -18,8 +18,6 @@ from gateway.connectors.inputs.delivery import Traffic
 from gateway.connectors.inputs.enip import cip
 from gateway.connectors.inputs.model import InputError, unreachable
 from gateway.connectors.inputs.unfit import NO_ANSWER, Unfit
-
-T = TypeVar("T")
 
 IDLE_MS_MAX: Final = 45_000  # a controller drops the connection that pylogix asks for after 67 s without a request
 GARBLED: Final = "its answer is no valid EtherNet/IP: check the address and the port"
@@ -187,7 +185,7 @@ class Connection:
             return ""
         return _HALTED.get(_identity_of(await self.ask(_IDENTIFY)).status >> 4 & 0x0F, "")
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         try:
             result = await asyncio.get_running_loop().run_in_executor(self._thread, work)
         except TimeoutError as error:

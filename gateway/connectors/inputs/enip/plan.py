@@ -20,7 +20,7 @@ _OFFSET_BYTES: Final = 2  # of each read, in a request for several and in its re
 _STATUS_BYTES: Final = 6  # of each reply, with an extended status
 _HEADER_BYTES: Final = 16  # of a request for several reads, with the connection's sequence number
 
-Levels = tuple[Level, ...]
+type Levels = tuple[Level, ...]
 
 
 @final

@@ -26,7 +26,7 @@ FULL_PROBE_EVERY: Final = 4  # each so many probes of such a unit get the whole 
 MERGE_AGAIN_MS: Final = 600_000  # after a block was halved for a refusal that may pass
 _LIMIT_MIN: Final = 24  # a shorter request that fails has a bad address, rather than too many registers
 
-Block = list[RegisterSpan]
+type Block = list[RegisterSpan]
 
 
 class Reading(NamedTuple):

@@ -5,7 +5,7 @@ import datetime
 import math
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from asyncua import ua
 from asyncua.client.ua_session import UaSession
@@ -13,9 +13,6 @@ from asyncua.client.ua_session import UaSession
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.connectors.inputs.model import InputError, Sample, sample, shortest_single, text_of
 from gateway.values.model import BAD, GOOD, UNCERTAIN
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 PER_REQUEST: Final = 100  # operations, unless the server takes fewer
 READS: Final = ua.ObjectIds.Server_ServerCapabilities_OperationLimits_MaxNodesPerRead
@@ -94,7 +91,7 @@ class Nodes:
             if isinstance(limit, int) and limit > 0:
                 self._limits[limit_node] = min(limit, PER_REQUEST)
 
-    async def in_batches(
+    async def in_batches[T, R](
         self, limit: int, items: Sequence[T], call: Callable[[Sequence[T]], Awaitable[R]]
     ) -> AsyncIterator[tuple[Sequence[T], R]]:
         """Call a service within the limit READS or ITEMS. A limit that the server has not announced is learnt."""

@@ -1,6 +1,5 @@
 """ISO on TCP, which carries the S7 protocol."""
 
-import asyncio
 import re
 from collections.abc import Callable
 from typing import Final, final
@@ -25,16 +24,6 @@ class Transport(AsyncISOTCPConnection):
     async def _iso_connect(self) -> None:
         self.has_reached_host = True
         await super()._iso_connect()
-
-    async def _recv_exact(self, size: int) -> bytes:
-        """The library's own timeout can swallow a cancellation in Python 3.11, so that the input would not stop."""
-        if self._reader is None:
-            raise S7ConnectionError("not connected")
-        try:
-            return await self._reader.readexactly(size)
-        except (asyncio.IncompleteReadError, OSError) as error:
-            self.connected = False
-            raise S7ConnectionError(str(error)) from None
 
     async def _header(self) -> bytes:
         """Skip the bytes that begin no packet, such as a converter's heartbeat."""

@@ -187,7 +187,7 @@ def _headers(row: OutputRow) -> dict[str, str]:
 
 
 def _tls_context(row: OutputRow) -> ssl.SSLContext:
-    """Build urllib3's context without the strict checks of Python 3.13, which reject many private CAs."""
+    """Build urllib3's context without the strict checks of certificates, which reject many private CAs."""
     context = urllib3.util.create_urllib3_context(verify_flags=ssl.VERIFY_X509_PARTIAL_CHAIN)
     if row.ca is None:
         context.load_default_certs()

@@ -31,8 +31,8 @@ SELECT set_config('statement_timeout', %s, true), set_config('jit', 'off', true)
        CASE current_setting('lock_timeout') WHEN '0' THEN set_config('lock_timeout', %s, true) END,
        CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END"""
 
-Connection = psycopg.Connection[tuple[Any, ...]]
-Statement = tuple[str, Sequence[object] | Mapping[str, object] | None]
+type Connection = psycopg.Connection[tuple[Any, ...]]
+type Statement = tuple[str, Sequence[object] | Mapping[str, object] | None]
 SHORT_LOCK_WAIT: Final[Statement] = ("SELECT set_config('lock_timeout', '500ms', true)", None)
 
 

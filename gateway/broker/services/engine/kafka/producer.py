@@ -33,7 +33,7 @@ REBOOTSTRAP_AFTER: Final = 10  # failed checks before all bootstrap addresses ar
 STOP_S: Final = 2.0
 RECORD_BYTES: Final = 128  # upper bound of the overhead of a record and its batch
 
-Numbered = tuple[int, EngineRecord]
+type Numbered = tuple[int, EngineRecord]
 
 
 class PendingBatch(NamedTuple):

@@ -14,7 +14,7 @@ HEADER: Final = "mqtt"
 _RETAIN: Final = 4
 _EXPIRES: Final = 8
 
-Headers = Sequence[tuple[str, bytes]]
+type Headers = Sequence[tuple[str, bytes]]
 
 
 def pack(record: EngineRecord) -> tuple[bytes, bytes, list[tuple[str, bytes]]]:

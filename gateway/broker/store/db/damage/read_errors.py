@@ -13,9 +13,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Final, TypeVar, final
-
-T = TypeVar("T")
+from typing import Final, final
 
 READ_ERROR: Final = "disk read error"  # prefix of a failure reason
 RETRY_S: Final = 5.0  # how long start-up and commands wait for one read

@@ -10,7 +10,7 @@ from pathlib import Path
 from gateway.broker.store.db.connection import PAGE_BYTES
 from gateway.broker.store.db.damage.read_errors import ReadError
 
-BadSectors = dict[Path, set[int]]  # offsets of the unreadable pages of each file that has any
+type BadSectors = dict[Path, set[int]]  # offsets of the unreadable pages of each file that has any
 
 
 def find_bad(*paths: Path) -> BadSectors:

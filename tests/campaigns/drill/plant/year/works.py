@@ -7,7 +7,7 @@ import random
 import ssl
 from collections import Counter
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 from unittest import mock
 
 import tomlkit
@@ -35,8 +35,6 @@ HOUR: Final = 9  # on most days, the machines send only then
 IN_SHIFTS: Final = f"--silence 12h --working-hours 'mon-fri 06:00-16:00 {ZONE.key}'"
 CERTIFICATE_DAYS: Final = 58  # so that a renewal is due every four weeks
 DELIVERY_S: Final = 1.6
-
-M = TypeVar("M", Press, Cell)
 
 
 @final
@@ -118,7 +116,7 @@ class Works(contextlib.ExitStack):
             self.notices.append(json.loads(body))
         return ""
 
-    def add(self, kind: type[M], name: str, expected: str = IN_SHIFTS) -> M:
+    def add[M: (Press, Cell)](self, kind: type[M], name: str, expected: str = IN_SHIFTS) -> M:
         password = json.loads(self.type(f"user add {name} --role device --generate --json").out)["password"]
         machine = self.machines[name] = kind(self.network, name, self.port, self.facts, self.board)
         machine.password = password

@@ -1,9 +1,8 @@
-"""No TLS client applies the strict checks of Python 3.13, which many private CAs fail."""
+"""No TLS client applies the strict checks of certificates, which many private CAs fail."""
 
 import contextlib
 import socket
 import ssl
-from types import SimpleNamespace
 from unittest.mock import Mock, create_autospec
 
 import pytest
@@ -22,21 +21,13 @@ URL = "https://127.0.0.1"
 
 @pytest.fixture
 def contexts(monkeypatch):
-    """The contexts that began a handshake, with the defaults of Python 3.13 and without a network."""
-    used, default = [], ssl.create_default_context
-
-    def strict():
-        context = default()
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        return context
+    """The contexts that began a handshake, without a network."""
+    used = []
 
     def handshake(context, *_, **__):
         used.append(context)
         raise ConnectionResetError
 
-    monkeypatch.setattr(ssl, "create_default_context", strict)
-    monkeypatch.setattr(ssl, "_create_default_https_context", strict)
-    monkeypatch.setattr("urllib3.util.ssl_.sys", SimpleNamespace(version_info=(3, 13)))
     monkeypatch.setattr(ssl.SSLContext, "wrap_socket", handshake)
     monkeypatch.setattr(socket, "create_connection", create_autospec(socket.create_connection))
     monkeypatch.setattr("urllib3.util.connection.create_connection", Mock())
