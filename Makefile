@@ -130,7 +130,7 @@ publish: build/release/.installed  ## upload the complete release of TAG to GitH
 	@tools/setup dev
 
 build/release/.installed: requirements/release.txt
-	@rm -rf build/release && $(or $(PYTHON),python3) -m venv build/release >&2
+	@python=$$(tools/python) && "$$python" -m venv --clear build/release >&2
 	@build/release/bin/pip --quiet --disable-pip-version-check install --require-hashes --no-deps --no-compile -r $< >&2
 	@touch $@
 

@@ -4,10 +4,13 @@ kind=compiled
 [ -z "${FOREBAY_INTERPRETED:-}" ] || kind=interpreted
 # What a package or a container must pass, as a script for sh -e
 DEMO="forebay --version | grep -F '($kind)' || { echo 'forebay: this build is not $kind' >&2; exit 1; }; forebay demo"
+CHECK_PYTHON=tests/image/carried_python.py  # they must pass this too, as root
 
 say() { echo "forebay: $*" >&2; }
 
-helper() { PYTHONPATH=. /usr/bin/python3 -B -c "$@"; }
+python=$(tools/python)
+
+helper() { PYTHONPATH=. "$python" -B -c "$@"; }
 
 need_root() { [ "$(id -u)" = 0 ] || { say "$1 needs root" && exit 1; }; }
 
@@ -35,23 +38,22 @@ allow_programs_of() {  # allow_programs_of ARCH: let qemu-user run them, if they
 }
 
 package_for() {  # package_for ARCH [RELEASE]: print the path of the Debian package, which is built unless FOREBAY_DEB names it
-    release=${2:-trixie}
-    need mmdebstrap:mmdebstrap /usr/bin/python3:python3
-    /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need ensurepip:python3-venv
-    [ -n "${FOREBAY_DEB:-}${FOREBAY_INTERPRETED:-}" ] || /usr/bin/python3 tools/compile_memory.py require || exit
-    compiles=  # for another release than this machine's, a chroot has the compiler
-    if [ -z "${FOREBAY_DEB:-}${FOREBAY_INTERPRETED:-}" ] && grep -q "^VERSION_CODENAME=$release" /etc/os-release; then
-        compiles=yes
-        need gcc:gcc /usr/bin/python3-config:python3-dev
-        [ -e /usr/include/stdio.h ] || need stdio.h:libc6-dev
-    fi
-    if [ "$1" != "$(dpkg --print-architecture)" ]; then
-        need qemu-aarch64-static:qemu-user-static arch-test:arch-test
-        if [ -n "$compiles" ]; then
-            need aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu
-            [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || need stdio.h:libc6-dev-arm64-cross
-        fi
-    fi
-    built=${FOREBAY_DEB:-$(/usr/bin/python3 tools/deb.py --release "$release" --architecture "$1" ${FOREBAY_INTERPRETED:+--interpreted})} || exit
+    need mmdebstrap:mmdebstrap
+    [ "$1" = "$(dpkg --print-architecture)" ] || need qemu-aarch64-static:qemu-user-static arch-test:arch-test
+    [ -z "${FOREBAY_DEB:-}" ] || { echo "$FOREBAY_DEB" && return; }
+    need_compiler "$1"
+    built=$("$python" -B tools/deb.py --release "${2:-trixie}" --architecture "$1" ${FOREBAY_INTERPRETED:+--interpreted}) || exit
     echo "$built" | tail -n 1
+}
+
+need_compiler() {  # need_compiler ARCH: on another system than Debian 12, a chroot has the compiler
+    compiles_here=
+    if [ "$kind" = compiled ] && grep -q '^VERSION_CODENAME=bookworm' /etc/os-release; then compiles_here=yes; fi
+    if [ "$1" = "$(dpkg --print-architecture)" ]; then
+        need strip:binutils ${compiles_here:+gcc:gcc}
+        [ -z "$compiles_here" ] || [ -e /usr/include/stdio.h ] || need stdio.h:libc6-dev
+    else
+        need aarch64-linux-gnu-strip:binutils-aarch64-linux-gnu ${compiles_here:+aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu}
+        [ -z "$compiles_here" ] || [ -e /usr/aarch64-linux-gnu/include/stdio.h ] || need stdio.h:libc6-dev-arm64-cross
+    fi
 }

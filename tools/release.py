@@ -19,9 +19,11 @@ from typing import Final
 
 from gateway.appliance.image.keys import FOLDER_VARIABLE
 from gateway.appliance.image.plan import BuildError
+from tools.packing import interpreter
 from tools.releasing import contents, repository
 from tools.releasing.assembly import assemble
 from tools.releasing.building import build_part
+from tools.releasing.commands import tell
 from tools.releasing.contents import ROOT
 from tools.releasing.publishing import publish
 
@@ -49,6 +51,9 @@ def _run(options: argparse.Namespace) -> None:
     changelog = (ROOT / "CHANGELOG.md").read_text()
     if options.tag:
         repository.check_tag(options.tag, changelog)
+    if options.step in ("plan", "assemble"):
+        for news in interpreter.newer_versions():
+            tell(news)
     if options.step == "plan":
         _print_plan()
     elif options.step == "part":

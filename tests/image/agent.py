@@ -39,7 +39,7 @@ DefaultDependencies=no
 After=systemd-remount-fs.service
 StartLimitIntervalSec=0
 [Service]
-ExecStart=/usr/bin/python3 /etc/agent/agent.py
+ExecStart=/opt/forebay/bin/python3 /etc/agent/agent.py
 Restart=always
 RestartSec=1
 [Install]

@@ -35,7 +35,7 @@ HASTE: Final = {
 # it runs, and cannot write its store
 SICK: Final = {"forebay.service.d/sick.conf": "[Service]\nReadOnlyPaths=/var/lib/forebay\n"}
 # nothing of the program can be loaded, so that not even the update can be left by it
-HOLLOW: Final = "mount -t tmpfs -o ro hollow /root/opt/forebay/lib"
+HOLLOW: Final = "mount -t tmpfs -o ro hollow /root/opt/forebay/lib/python3*/site-packages"
 # all have the root that was built, which says another version
 ABOUT: Final = "usr/lib/forebay/image.json"
 MASKED: Final = "systemd.mask=forebay.service systemd.mask=forebay.socket"

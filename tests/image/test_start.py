@@ -10,7 +10,7 @@ import pytest
 from tests.image.conftest import BUILD, Built
 from tests.image.laptop import Laptop, allow_ssh, boot, shut_down, ssh
 from tests.image.machine import BOOT_S, Machine
-from tests.image.publishers import check_that_the_root_service_adds_no_ca
+from tests.image.publishers import check_that_the_root_service_adds_no_ca, python
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 
@@ -56,6 +56,17 @@ def test_image_boots_and_keeps_a_message_over_a_restart(built: Built, gateway: M
 
 def test_the_card_of_the_image_has_locked_the_publishers(gateway: Machine) -> None:
     check_that_the_root_service_adds_no_ca(gateway)
+
+
+def test_the_carried_python_uses_the_cas_and_time_zones_of_the_system(gateway: Machine) -> None:
+    check = Path(__file__).with_name("carried_python.py").read_text()
+    assert "uses the system's CAs and time zones" in ssh(gateway, python(check))
+
+
+def test_the_demo_passes(built: Built, gateway: Machine) -> None:
+    if built.manifest["board"] != "x86-64":
+        pytest.skip("an emulated ARM board is too slow for the demo; the checks of the package and container run it")
+    assert "0 lost" in ssh(gateway, "forebay demo")
 
 
 def test_no_sector_of_the_card_has_a_secret_after_the_first_boot(gateway: Machine) -> None:

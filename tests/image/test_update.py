@@ -21,6 +21,7 @@ from tests.image.machine import unpack
 BUILT: Final = os.environ.get("FOREBAY_IMAGE", "")
 ROUNDS: Final = int(os.environ.get("FOREBAY_UPDATE_ROUNDS", "5"))
 CUTS: Final = int(os.environ.get("FOREBAY_UPDATE_CUTS", "10"))
+PYTHON: Final = "/opt/forebay/bin/python3"
 TOUCHED: Final = "head -c 32M /dev/vda3 | cksum; find /boot -type f | sort | xargs cksum"  # by an installation
 REFUSED: Final = {
     "alien": "signature verification failed",
@@ -67,8 +68,9 @@ def serve(box: Appliance) -> None:
     box.ok(f"cat >/run/web.py <<'END'\n{SERVER}END\n")
     box.ok(CERTIFICATE)
     box.ok(
-        "systemd-run -q --unit=web python3 /run/web.py 8000; systemd-run -q --unit=webs python3 /run/web.py 8001 "
-        '/run/web.pem; for port in 8000 8001; do until python3 -c "import socket; socket.create_connection(('
+        f"systemd-run -q --unit=web {PYTHON} /run/web.py 8000; "
+        f"systemd-run -q --unit=webs {PYTHON} /run/web.py 8001 /run/web.pem; "
+        f'for port in 8000 8001; do until {PYTHON} -c "import socket; socket.create_connection(('
         "'127.0.0.1', $port))\" 2>/dev/null; do sleep 1; done; done"
     )
 

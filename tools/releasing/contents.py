@@ -13,7 +13,7 @@ from gateway.appliance.image.plan import ARCHITECTURES, boards
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 STEM: Final = f"forebay-{__version__}"
-PYTHONS: Final = ("cp311", "cp312", "cp313", "cp314", "cp315")
+PYTHONS: Final = ("cp315",)
 PREVIEW_BOARDS: Final = ("rpi5",)  # a release may lack their images
 PURE_WHEEL: Final = f"{STEM}-py3-none-any.whl"
 MANUAL: Final = f"{STEM}-manual.zip"  # the site in the wheel

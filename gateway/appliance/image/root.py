@@ -27,9 +27,9 @@ PACKAGES: Final = (
     "initramfs-tools",  # the kernel package needs a generator, though none is run
     "keepalived",
     "kmod",
+    "netbase",  # the names of protocols and services
     "nftables",
     "openssh-server",
-    "python3",
     "rauc",
     "rauc-service",
     "rsyslog",  # only for forebay-syslog.service
@@ -83,10 +83,6 @@ _REMOVED: Final = (
     "etc/.pwd.lock",
     "root/.*",
     "tmp/*",
-    "usr/lib/python3*/test",
-    "usr/lib/python3*/idlelib",
-    "usr/lib/python3*/lib2to3",
-    "usr/lib/python3*/pydoc_data",
     "usr/lib/systemd/boot",
     "usr/lib/linux-image-*",
     "usr/lib/modules/*/dtb",
@@ -95,13 +91,6 @@ _REMOVED: Final = (
     "bin/busybox",
     "initrd.img*",
     "vmlinuz*",
-)
-_COMPILE: Final = (
-    "import compileall, pathlib, py_compile, shutil\n"
-    "for cache in list(pathlib.Path('/usr/lib').glob('python3*/**/__pycache__')): shutil.rmtree(cache)\n"
-    "mode = py_compile.PycInvalidationMode.UNCHECKED_HASH\n"
-    "for path in sorted(pathlib.Path('/usr/lib').glob('python3*')): "
-    "compileall.compile_dir(path, quiet=2, invalidation_mode=mode)\n"
 )
 
 
@@ -114,7 +103,6 @@ def bootstrap(plan: ImagePlan, sources: Sequence[Source], packages: Sequence[Pat
         " && ".join(setup),
         'chroot "$1" sh -c "dpkg -i /forebay-packages/*.deb" && rm -r "$1/forebay-packages"' if packages else "true",
         f'chroot "$1" systemctl enable {" ".join(UNITS)}',
-        f'chroot "$1" python3 -c {quote(_COMPILE)}',
     ]
     command: list[str | Path] = ["mmdebstrap", "--mode=root", "--variant=apt", "--format=directory", "--quiet"]
     command += [f"--architectures={plan.arch}", f"--include={','.join([plan.kernel, *PACKAGES, *plan.packages])}"]
@@ -122,6 +110,7 @@ def bootstrap(plan: ImagePlan, sources: Sequence[Source], packages: Sequence[Pat
     command += [f"--dpkgopt=path-include={pattern}" for pattern in _INCLUDED]
     # the mirror may be a snapshot
     command += ['--aptopt=Acquire::Check-Valid-Until "false"', '--aptopt=APT::Install-Recommends "false"']
+    command += [f"--include={_interpreter_needs(path)}" for path in packages]
     command += [f"--customize-hook={hook}" for hook in hooks]
     if plan.backports:
         pin = f"Package: {' '.join(plan.backports)}\nPin: release n={SUITE}-backports\nPin-Priority: 500\n"
@@ -132,6 +121,11 @@ def bootstrap(plan: ImagePlan, sources: Sequence[Source], packages: Sequence[Pat
         # Debian 13 uses pointer authentication if the CPU has it, and QEMU emulates that very slowly
         env["QEMU_CPU"] = "cortex-a53"
     run([*command, SUITE, root, listed], environment(epoch, env))
+
+
+def _interpreter_needs(package: Path) -> str:
+    """Return the names of the Debian packages that the Python in Forebay's package needs."""
+    return run(["dpkg-deb", "--field", package, "Interpreter-Needs"], environment(0)).decode().strip()
 
 
 def kernel_release(root: Path) -> str:

@@ -22,6 +22,7 @@ from gateway.appliance.image.plan import ImagePlan
 
 SOURCE_PROPERTY: Final = "forebay:debian-source"  # NAME=VERSION
 _SITES: Final = "opt/forebay/lib/python3*/site-packages"
+_CARRIED: Final = "opt/forebay/share/carried/*/package.json"  # the interpreter and its libraries
 _DISTRO: Final = f"debian-{RELEASES[SUITE]}"
 _SPACE: Final = uuid.UUID("5f7f26b0-7f2e-4bd5-9a4b-4a2f3f1a7c11")
 
@@ -44,11 +45,18 @@ class Subject(NamedTuple):
 
 
 def installed(root: Path) -> list[Part]:
-    """List the Debian packages in a root file system, and the Python packages of Forebay."""
+    """List the Debian packages in a root file system, and the interpreter and Python packages of Forebay."""
     status = root / "var/lib/dpkg/status"
     packages = debian(status.read_text()) if status.exists() else ()
     licensed = [part._replace(licence_names=_debian_licences(root, part.name)) for part in packages]
-    return [*licensed, *python(sorted(root.glob(_SITES)))]
+    return [*licensed, *map(_carried, root.glob(_CARRIED)), *python(sorted(root.glob(_SITES)))]
+
+
+def _carried(path: Path) -> Part:
+    facts = json.loads(path.read_text())
+    qualifiers = {key: facts[key] for key in ("build", "channel", "subdir")}
+    purl = PackageURL("conda", name=facts["name"], version=facts["version"], qualifiers=qualifiers)
+    return Part(facts["name"], facts["version"], purl.to_string(), facts["license"])
 
 
 def debian(status: str) -> Iterator[Part]:

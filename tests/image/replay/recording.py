@@ -148,10 +148,11 @@ class Recorder:
 
     def without_fdatasync(self) -> None:
         """Restart the broker with a fault that the replay must find. It syncs its journal with ``os.fdatasync``."""
-        fault = "echo 'import os; os.fdatasync = lambda _: None' >$(echo /etc/python3.*)/sitecustomize.py"
-        uncache = "mount --bind /dev/null /usr/lib/python3.*/__pycache__/sitecustomize.*.pyc"
+        fault = "mkdir /run/fault && echo 'import os; os.fdatasync = lambda _: None' >/run/fault/sitecustomize.py"
+        site = "site=$(echo /opt/forebay/lib/python3*/site-packages)"
+        add_it = "mount -t overlay -o lowerdir=/run/fault:$site overlay $site"  # the root is read-only
         self._begin("restart")
-        ssh(self._gateway, f"{fault} && {uncache} && systemctl restart forebay.service")
+        ssh(self._gateway, f"{fault} && {site} && {add_it} && systemctl restart forebay.service")
         self._begin(FAULTY)
         self._publish(20)
         ssh(self._gateway, "sync")  # cuts lie before flushes, so there must be one

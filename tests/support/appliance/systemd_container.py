@@ -11,7 +11,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Self, final
 
-PACKAGES: Final = "systemd,systemd-sysv,python3,init-system-helpers,debconf,dbus,e2fsprogs,util-linux"
+from tools.packing import interpreter
+
+PACKAGES: Final = "systemd,systemd-sysv,init-system-helpers,debconf,dbus,e2fsprogs,util-linux"
 
 # the host's sysctls and devices stay its own: what is mounted from it is read-only
 _BOOT: Final = r"""
@@ -47,7 +49,8 @@ def debian(archive: Path) -> None:
     """Create a minimal Debian of this machine's release, which is the one that tools/deb.py builds for."""
     release = platform.freedesktop_os_release()["VERSION_CODENAME"]
     archive.parent.mkdir(parents=True, exist_ok=True)
-    line = ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={PACKAGES}", release, f"{archive}.new.tar"]
+    packages = ",".join([PACKAGES, *interpreter.debian_packages(release)])
+    line = ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={packages}", release, f"{archive}.new.tar"]
     subprocess.run(line, check=True)
     os.replace(f"{archive}.new.tar", archive)
 

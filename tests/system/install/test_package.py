@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -26,11 +27,12 @@ pytestmark = [pytest.mark.skipif(bool(WHY), reason=WHY), pytest.mark.timeout(270
 
 BUILD = REPO / "build" / "deb"
 ARCHIVE = BUILD / "debian.tar"
+PYTHON = "/opt/forebay/bin/python3"
 QUIET = {"DEBIAN_FRONTEND": "noninteractive"}
 
 
 def built(version: str) -> Path:
-    line = ["/usr/bin/python3", str(REPO / "tools" / "deb.py"), "--version", version]
+    line = [sys.executable, str(REPO / "tools" / "deb.py"), "--version", version]
     done = subprocess.run(line, stdout=subprocess.PIPE, text=True, check=True)
     return Path(done.stdout.splitlines()[-1])
 
@@ -114,7 +116,7 @@ def test_broker_and_web_ui_run_inside_the_systemd_sandbox(machine: Machine, port
         assert "Uid:\t5883" in state
     served = subprocess.run(
         [
-            "/usr/bin/python3",
+            sys.executable,
             "-c",
             f"import urllib.request as u; print(u.urlopen('http://127.0.0.1:{page}/healthz').status)",
         ],
@@ -123,6 +125,14 @@ def test_broker_and_web_ui_run_inside_the_systemd_sandbox(machine: Machine, port
         check=False,
     )
     assert served.stdout == "200\n", served.stderr
+
+
+def test_an_idle_broker_and_its_web_process_take_at_most_120_mb(machine: Machine) -> None:
+    broker = machine.asks("systemctl", "show", "-P", "MainPID", "forebay.service")
+    pids = [broker, *machine.asks("cat", f"/proc/{broker}/task/{broker}/children").split()]
+    kib = [int(machine.asks("grep", "VmRSS", f"/proc/{pid}/status").split()[1]) for pid in pids]
+    print(f"RSS in KiB: {kib}")
+    assert len(kib) == 2 and sum(kib) * 1024 <= 120e6
 
 
 def test_users_and_boot_id_work_in_the_sandbox(machine: Machine, port: int) -> None:
@@ -135,7 +145,7 @@ def test_users_and_boot_id_work_in_the_sandbox(machine: Machine, port: int) -> N
     machine.run("rm", "-f", "/var/lib/forebay/passwd")
     machine.run("systemctl", "restart", "forebay.service")
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    assert boot in machine.run("/usr/bin/python3", "-c", METAS)
+    assert boot in machine.run(PYTHON, "-c", METAS)
 
 
 METAS = """
@@ -169,7 +179,7 @@ def test_service_recovers_from_system_faults(machine: Machine, port: int, disk: 
     drop_in.write_text("[Service]\nWatchdogSec=6s\nTimeoutAbortSec=2s\n")
     machine.run("systemctl", "daemon-reload")
     machine.run("systemctl", "restart", "forebay.service")
-    faults = ("env", "-C", "/root", "python3", "-m", "tests.support.appliance.faults", "--port", str(port))
+    faults = ("env", "-C", "/root", PYTHON, "-m", "tests.support.appliance.faults", "--port", str(port))
     print(machine.run(*faults, "kill", "freeze", "full"))
     told = machine.run(*faults, "readonly")
     machine.reboot(lambda: subprocess.run(["e2fsck", "-fy", disk], capture_output=True, check=False))

@@ -1,0 +1,1 @@
+"""The steps of ``tools/deb.py``, which builds the Debian package."""
