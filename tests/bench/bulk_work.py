@@ -156,9 +156,9 @@ def resend_benchmark(changed):
     return Benchmark(f"resend-{changed}", in_turns(functools.partial(resend, changed)), figures, rounds=1)
 
 
-EXPORT_FIGURES = [Figure("csv", "CPU s as CSV", 0.5, RELEASE), Figure("xlsx", "CPU s as a workbook", 0.65, RELEASE)]
+EXPORT_FIGURES = [Figure("csv", "CPU s as CSV", 1, RELEASE), Figure("xlsx", "CPU s as a workbook", 1, RELEASE)]
 BENCHMARKS = [
-    Benchmark("flood", in_turns(flood), [Figure("cpu_us", "CPU µs per message", 0.9, RELEASE)], rounds=1),
+    Benchmark("flood", in_turns(flood), [Figure("cpu_us", "CPU µs per message", 1, RELEASE)], rounds=1),
     Benchmark("export", exports, EXPORT_FIGURES, rounds=1),
     resend_benchmark(METRICS),
     resend_benchmark(CHANGED_METRICS),

@@ -84,8 +84,6 @@ def starting(contestant: Contestant, row: Row) -> Iterator[tuple[Broker, int]]:
     with tempfile.TemporaryDirectory() as name:
         broker, port = server(FOREBAY, Path(name), row.shape)
         broker.root, broker.cli = contestant.build, True  # only the command is the same in all releases
-        if not (contestant.build / "gateway/common/status/history.py").exists():  # 0.4.0 refuses the setting
-            broker.settings.pop("application_log.history", None)
         broker.settings |= contestant.settings
         if contestant.slowdown_percent:
             broker.env |= builds.slowdown_environment(Path(name), contestant.slowdown_percent)

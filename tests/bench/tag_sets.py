@@ -128,7 +128,7 @@ def telegraf_drain():
 
 
 BENCHMARKS = [
-    benchmark_of("table-json-8", functools.partial(json_messages, 8), 40_000, 30, 0.45),
+    benchmark_of("table-json-8", functools.partial(json_messages, 8), 40_000, 30, 1),
     benchmark_of("table-json-30", functools.partial(json_messages, 30), 25_000, 15, None)._replace(rounds=1),
     benchmark_of("table-sparkplug", sparse_messages, 25_000, 60, 1),
     benchmark_of("table-json-1", functools.partial(json_messages, 1), 40_000, None, 1),
