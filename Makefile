@@ -88,6 +88,7 @@ lock:  ## update the pinned dependencies (needs uv)
 	$(LOCK) --extra nats --extra kafka --extra inputs --extra postgresql --extra image --group compile --group dev pyproject.toml -o requirements/dev.txt
 	$(LOCK) --extra nats --extra kafka --extra inputs --extra postgresql --no-emit-package pip -c requirements/run.txt -c requirements/dev.txt pyproject.toml -o requirements/deb.txt
 	$(LOCK) -c requirements/builder.txt requirements/release.in -o requirements/release.txt
+	$(subst $(file <.python-version),3.14,$(LOCK)) --group pyproject.toml:fuzz -c requirements/run.txt -o requirements/fuzz.txt
 	$(LOCK) --group pyproject.toml:peer-pysparkplug -o requirements/peer-pysparkplug.txt
 	$(LOCK) --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
 	$(LOCK) --group pyproject.toml:peer-snap7 -o requirements/peer-snap7.txt

@@ -64,7 +64,8 @@ campaign-restarts: .venv/.peers .venv/.installed  ## restart the gateway and cut
 	FOREBAY_RESTARTS=$(or $(SEEDS),20) $(PYTEST) -n $(JOBS) tests/system/outputs/test_every_event_once.py
 
 campaign-fuzz: .venv/.dev .venv/.installed  ## give each parser malformed input for a minute, or for FUZZ_SECONDS
-	FUZZ_SECONDS=$(or $(FUZZ_SECONDS),60) $(PYTEST) -s tests/fuzz
+	$(if $(filter x86_64,$(shell uname -m)),,$(error the fuzzer, atheris, needs an x86-64 machine))
+	FOREBAY_REQUIRE_PEERS=1 FUZZ_SECONDS=$(or $(FUZZ_SECONDS),60) $(PYTEST) -s tests/fuzz
 
 campaign-flash: .venv/.dev compile  ## compare the wear of a block device with forebay size; needs root
 	FOREBAY_FLASH_S=100 $(PYTEST) -s tests/system/doctor/test_flash.py

@@ -1,6 +1,6 @@
 """Coverage-guided fuzzing of the decoder with atheris; any exception but PacketError is a finding.
 
-    PYTHONPATH=. python tests/fuzz/fuzz_decoder.py CORPUS_DIRECTORY -max_total_time=60
+    FUZZ_SECONDS=60 PYTHONPATH=. pytest -s tests/fuzz/test_fuzz_decoder.py
 
 The interpreted files are instrumented, since compiled modules give no coverage. The first byte of an input chooses the
 version, the second the chunk size, the third the size limit.

@@ -1,6 +1,6 @@
 """Coverage-guided fuzzing of Sparkplug payloads with atheris.
 
-    PYTHONPATH=. python tests/fuzz/fuzz_sparkplug.py CORPUS_DIRECTORY -max_total_time=60
+    FUZZ_SECONDS=60 PYTHONPATH=. pytest -s tests/fuzz/test_fuzz_sparkplug.py
 
 A finding is any exception but PayloadError, a payload that takes more than 50 ms of CPU, or one whose meaning changes
 when it is encoded again. The test vectors are the seed inputs.
