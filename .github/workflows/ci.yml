@@ -33,6 +33,9 @@ jobs:
           fetch-depth: 0 # tests/compat runs the released commits
           persist-credentials: false
       - run: tools/prepare-debian
+      - uses: ./.github/actions/python
+        with:
+          also: gcc=16 go=1.27 maven=3.10 nodejs=26 openjdk=25 rust=1.100
       - run: .ci/run
 
   command:
@@ -54,7 +57,7 @@ jobs:
       - run: python -P tests/support/laptop/offline_check.py
 
   user:
-    name: Run the fast tests as an ordinary user, on the oldest Python
+    name: Run the fast tests as an ordinary user, on the oldest Debian
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     container:
@@ -64,11 +67,12 @@ jobs:
       - name: Install what the README asks for
         run: |
           apt-get -qq update
-          apt-get -qq install -y --no-install-recommends ca-certificates git make python3-venv
+          apt-get -qq install -y --no-install-recommends ca-certificates git make
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/python
       - run: |
           useradd --create-home engineer
           chown -R engineer: .

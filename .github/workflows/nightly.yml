@@ -31,10 +31,9 @@ jobs:
           fetch-depth: 0 # tests/compat runs the released commits
           persist-credentials: false
       - run: tools/prepare-debian slow
-      # It fetches the Windows Python that runs under Wine.
-      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+      - uses: ./.github/actions/python
         with:
-          init-shell: none
+          also: gcc=16 go=1.27 maven=3.10 nodejs=26 openjdk=25 rust=1.100
       - run: make test-all
         env:
           FOREBAY_REQUIRE_PEERS: "1"

@@ -28,6 +28,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/python
       - id: plan
         run: make --silent release-plan >>"$GITHUB_OUTPUT"
 
@@ -49,6 +50,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/python
       - run: make release-part
         env:
           PART: ${{ matrix.part }}
@@ -77,11 +79,12 @@ jobs:
       - name: Prepare the container
         run: |
           apt-get -qq update
-          apt-get -qq install -y --no-install-recommends ca-certificates git make openssl procps python3-venv
+          apt-get -qq install -y --no-install-recommends ca-certificates git make openssl procps
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/python
       - run: make release-part
         timeout-minutes: 180 # a step that runs out of time fails, but a job is cancelled, and would stop the release
         env:
@@ -111,11 +114,12 @@ jobs:
       - name: Prepare the container
         run: |
           apt-get -qq update
-          apt-get -qq install -y --no-install-recommends ca-certificates git make openssl procps python3-venv
+          apt-get -qq install -y --no-install-recommends ca-certificates git make openssl procps
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/python
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           path: dist/parts
@@ -146,6 +150,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: ./.github/actions/python
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: release

@@ -42,7 +42,10 @@ IN_GUEST: Final = (
     "tests/support/mqtt/wire_format.py",
     "tests/support/process/waiting.py",
 )
-FAULTS: Final = f"cd /etc/agent && /opt/forebay/bin/python3 -m tests.support.appliance.faults --data /var --user {USER} --password '{PASSWORD}' "
+FAULTS: Final = (
+    "cd /etc/agent && /opt/forebay/bin/python3 -m tests.support.appliance.faults"
+    f" --data /var --user {USER} --password '{PASSWORD}' "
+)
 DISK_BYTES: Final = 2 << 30
 READY: Final = "Enter: refresh"
 DAY: Final = [(mqtt.SESSION_EXPIRY, 86_400)]

@@ -66,7 +66,7 @@ def test_the_carried_python_uses_the_cas_and_time_zones_of_the_system(gateway: M
 def test_the_demo_passes(built: Built, gateway: Machine) -> None:
     if built.manifest["board"] != "x86-64":
         pytest.skip("an emulated ARM board is too slow for the demo; the checks of the package and container run it")
-    assert "0 lost" in ssh(gateway, "forebay demo")
+    assert "Passed: all" in ssh(gateway, "forebay demo")
 
 
 def test_no_sector_of_the_card_has_a_secret_after_the_first_boot(gateway: Machine) -> None:

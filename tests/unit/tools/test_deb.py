@@ -1,95 +1,104 @@
-import importlib.util
+"""The steps of the package's build that need no download. ``make package TASK=check`` tries the result."""
+
 import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
-from gateway import __version__
+from gateway.appliance.image.apt_sources import RELEASES
+from gateway.appliance.image.plan import ARCHITECTURES
+from tests.support.process.harness import REPO
+from tools import deb
+from tools.packing import bytecode, interpreter, wheel
 
-pytestmark = pytest.mark.slow
-
-SCRIPT = Path(__file__).parents[3] / "tools/deb.py"
-needs_dpkg = pytest.mark.needs("dpkg")
-
-
-def script() -> ModuleType:
-    spec = importlib.util.spec_from_file_location("deb", SCRIPT)
-    assert spec is not None and spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
-def own_architecture() -> str:
-    return subprocess.run(["dpkg", "--print-architecture"], capture_output=True, text=True, check=True).stdout.strip()
+# What the product makes from annotations: the commands, and the operations with their schemas
+DESCRIBE = """
+import runpy
+from gateway.manage.catalog import catalog
+runpy.run_module("gateway.cli.command_reference", run_name="__main__")
+print([(operation.name, operation.schema, operation.downloads) for operation in catalog()])
+"""
 
 
-@needs_dpkg
-def test_native_build_needs_no_cross_settings() -> None:
-    assert script()._target(own_architecture(), sys.executable) == (own_architecture(), {}, ())
+def test_the_carried_python_is_the_one_that_the_tests_run_on():
+    assert (REPO / ".python-version").read_text().strip() == interpreter.VERSION
 
 
-@needs_dpkg
-def test_missing_compiler_is_reported_before_any_download(tmp_path: Path) -> None:
-    for name in ("dpkg", "git"):
-        (tmp_path / name).symlink_to(shutil.which(name) or f"/usr/bin/{name}")
-    other = next(name for name in script().MACHINES if name != own_architecture())
-    done = subprocess.run(
-        [sys.executable, SCRIPT, "--architecture", other, "--python", sys.executable],
-        env={"PATH": str(tmp_path)},
-        capture_output=True,
-        text=True,
-    )
-    assert done.returncode == 1
-    assert "-linux-gnu-gcc: not found: apt-get install gcc-" in done.stderr
-    assert f"libc6-dev-{other}-cross" in done.stderr
+@pytest.mark.parametrize("release", RELEASES)
+def test_each_carried_package_has_a_hash_for_each_architecture(release):
+    for name in interpreter.PINS["releases"][release]["carried"]:
+        hashes = interpreter.PINS["packages"][name]["sha256"]
+        assert {architecture: len(digest) for architecture, digest in hashes.items()} == dict.fromkeys(
+            ARCHITECTURES, 64
+        )
 
 
-@needs_dpkg
-def test_cross_build_configures_compiler_and_pip(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    module = script()
-    other = next(name for name in module.MACHINES if name != own_architecture())
-    machine = module.MACHINES[other]
-    compiler = tmp_path / f"{machine}-linux-gnu-gcc"
-    compiler.touch(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
-    monkeypatch.setattr(module, "WORK", tmp_path)
-    version = f"{sys.version_info[0]}.{sys.version_info[1]}"
-    unpacked = tmp_path / "cross" / f"{other}-{version}"
-    settings = unpacked / f"usr/lib/python{version}/_sysconfigdata__{machine}-linux-gnu.py"
+@pytest.mark.needs("dpkg")
+def test_a_cross_build_takes_the_settings_and_headers_of_its_target(tmp_path):
+    other = next(name for name in ARCHITECTURES if name != wheel.own_architecture())
+    machine = ARCHITECTURES[other]
+    settings = tmp_path / interpreter.LIBRARY / f"_sysconfigdata__linux_{machine}-linux-gnu.py"
     settings.parent.mkdir(parents=True)
     settings.write_text("build_time_vars = {}\n")
-    target = module._target(other, sys.executable)
-    folder = Path(target.env["PYTHONPATH"])
-    assert [path.name for path in folder.iterdir()] == [settings.name]  # nothing else of that machine's Python
-    assert target.env["_PYTHON_SYSCONFIGDATA_NAME"] == settings.stem
-    assert target.env["_PYTHON_HOST_PLATFORM"] == f"linux-{machine}"
-    assert f"-I{unpacked}/usr/include/python{version}" in target.env["CPPFLAGS"].split()
-    assert f"--platform=manylinux_2_28_{machine}" in target.wheels
-    assert f"--abi=cp{version.replace('.', '')}" in target.wheels
+    env = wheel.compiler_environment(other, tmp_path)
+    assert [path.name for path in Path(env["PYTHONPATH"]).iterdir()] == [settings.name]
+    assert (env["_PYTHON_SYSCONFIGDATA_NAME"], env["CC"]) == (settings.stem, f"{machine}-linux-gnu-gcc")
+    assert f"-I{tmp_path}/include/python{interpreter.VERSION}" in env["CPPFLAGS"].split()
 
 
+def run_from(site, program):
+    env = {**os.environ, "PYTHONPATH": str(site)}
+    return subprocess.check_output([sys.executable, "-P", "-c", program], env=env, text=True)
+
+
+@pytest.mark.parametrize(
+    ("module", "decorator", "is_kept"),
+    [
+        ("gateway/broker/part", "", False),
+        ("gateway/broker/part", "@final", False),
+        ("gateway/broker/part", "@command", True),
+        ("gateway/cli/part", "", True),
+        ("library/part", "", True),
+    ],
+)
+def test_bytecode_omits_only_the_annotations_that_nothing_reads(tmp_path, module, decorator, is_kept):
+    site = tmp_path / "site-packages"
+    source = site / f"{module}.py"
+    source.parent.mkdir(parents=True)
+    (site / module.partition("/")[0] / "__init__.py").touch()
+    prelude = "from typing import final\ncommand = final\nclass Row:\n    size: int\n"
+    source.write_text(f"{prelude}{decorator}\ndef work(size: int): pass\n")
+    bytecode.write_all(site, tmp_path)
+    shown = "list(work.__annotations__), list(Row.__annotations__)"
+    printed = run_from(site, f"from {module.replace('/', '.')} import Row, work; print({shown})")
+    assert printed == ("['size'] ['size']\n" if is_kept else "[] ['size']\n")
+
+
+@pytest.mark.slow
+def test_the_commands_and_the_api_are_the_same_on_the_shipped_bytecode(tmp_path):
+    site = tmp_path / "site-packages"
+    for package in bytecode.OWN_PACKAGES:
+        shutil.copytree(REPO / package, site / package, ignore=shutil.ignore_patterns("__pycache__"))
+    bytecode.write_all(site, tmp_path)
+    assert run_from(site, DESCRIBE) == run_from(REPO, DESCRIBE)
+
+
+@pytest.mark.slow
 def test_shell_completion_scripts_are_found_and_work(tmp_path: Path) -> None:
-    module = script()
-    module._completions(tmp_path, Path(sys.executable))
-    found = {path: (tmp_path / path).read_text() for path in module.COMPLETIONS.values()}
-    assert found[module.COMPLETIONS["zsh"]].startswith("#compdef forebay\n")
-    assert "nospace" in found[module.COMPLETIONS["bash"]]
+    deb._completions(tmp_path, Path(sys.executable))
+    found = {path: (tmp_path / path).read_text() for path in deb.COMPLETIONS.values()}
+    assert found[deb.COMPLETIONS["zsh"]].startswith("#compdef forebay\n")
+    assert "nospace" in found[deb.COMPLETIONS["bash"]]
     (tmp_path / "forebay").write_text(f'#!/bin/sh\nexec "{sys.executable}" -P -m gateway "$@"\n')
     (tmp_path / "forebay").chmod(0o755)
-    line = f". {tmp_path / module.COMPLETIONS['bash']}; COMP_WORDS=(forebay sess) COMP_CWORD=1"
+    line = f". {tmp_path / deb.COMPLETIONS['bash']}; COMP_WORDS=(forebay sess) COMP_CWORD=1"
     done = subprocess.run(
         ["bash", "-c", f"{line}; _forebay_completion forebay; echo $COMPREPLY"],
-        env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(SCRIPT.parents[1])},
+        env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(REPO)},
         capture_output=True,
         text=True,
     )
     assert (done.stdout, done.stderr) == ("sessions\n", "")
-
-
-def test_the_package_has_the_version_of_the_sources() -> None:
-    assert script()._version() == __version__

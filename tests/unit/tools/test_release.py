@@ -22,6 +22,7 @@ from gateway.appliance.image.signing import sign
 ROOT = Path(__file__).parents[3]
 sys.path.append(str(ROOT))  # tools is not installed
 
+from tools.packing import interpreter  # noqa: E402
 from tools.releasing import assembly, building, contents, publishing, repository, sources  # noqa: E402
 from tools.releasing.contents import STEM  # noqa: E402
 
@@ -146,11 +147,27 @@ def test_preview_that_is_removed_after_signing_stops_the_publication(parts, patt
         publishing.require_complete(out)
 
 
-def test_plan_gives_each_part_one_job_and_lets_only_previews_fail():
-    env = {**os.environ, "PYTHONPATH": str(ROOT)}
-    lines = subprocess.check_output(
-        [sys.executable, ROOT / "tools/release.py", "plan"], env=env, text=True
-    ).splitlines()
+def planned(tmp_path, pythons):
+    """Run the plan beside a channel that has these versions of Python, and no other package."""
+    found = json.dumps({"result": {"pkgs": [{"version": version} for version in pythons]}})
+    none = json.dumps({"result": {"pkgs": []}})
+    micromamba = tmp_path / "micromamba"
+    micromamba.write_text(f"#!/bin/sh\ncase $* in *python=*) echo '{found}' ;; *) echo '{none}' ;; esac\n")
+    micromamba.chmod(0o755)
+    env = {**os.environ, "PYTHONPATH": str(ROOT), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    command = [sys.executable, ROOT / "tools/release.py", "plan"]
+    return subprocess.run(command, env=env, capture_output=True, text=True, check=True)
+
+
+def test_plan_reports_only_a_newer_patch_version_of_the_carried_python(tmp_path):
+    pinned, series = interpreter.PINS["packages"]["python"]["version"], interpreter.VERSION
+    assert planned(tmp_path, [f"{series}.0", pinned, f"{series}.99rc1"]).stderr == ""
+    report = planned(tmp_path, [pinned, f"{series}.100", f"{series}.99"]).stderr
+    assert f"has python {series}.100, but images/interpreter.toml pins {pinned}" in report
+
+
+def test_plan_gives_each_part_one_job_and_lets_only_previews_fail(tmp_path):
+    lines = planned(tmp_path, []).stdout.splitlines()
     plan = {name: json.loads(value) for name, value in (line.split("=") for line in lines)}
     assert sorted(plan["python"] + plan["debian"]) == sorted(part.name for part in contents.parts())
     described = [

@@ -62,6 +62,15 @@ def test_python_packages_are_listed_from_dist_info(tmp_path: Path) -> None:
     assert list(python([tmp_path])) == [Part("Rich_Text", "15.0", "pkg:pypi/rich-text@15.0", "MIT")]
 
 
+def test_the_carried_python_is_listed_with_its_channel_and_licence(tmp_path):
+    folder = tmp_path / "opt/forebay/share/carried/python"
+    folder.mkdir(parents=True)
+    facts = {"name": "python", "version": "3.15.1", "build": "h1_100", "subdir": "linux-64", "license": "Python-2.0"}
+    (folder / "package.json").write_text(json.dumps(facts | {"channel": "conda-forge"}))
+    purl = "pkg:conda/python@3.15.1?build=h1_100&channel=conda-forge&subdir=linux-64"
+    assert installed(tmp_path) == [Part("python", "3.15.1", purl, "Python-2.0")]
+
+
 def test_sbom_is_cyclonedx_and_reproducible() -> None:
     plan = read_plan(IMAGES, "rpi")
     parts = [Part("b", "2", "pkg:pypi/b@2", "MIT"), Part("a", "1", "pkg:deb/debian/a@1", "", ("GPL-2+",), ("a=1",))]
