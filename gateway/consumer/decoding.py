@@ -4,8 +4,9 @@ import dataclasses
 import json
 import types
 from collections.abc import Callable, Mapping
-from typing import Any, Final, Literal, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Final, Literal, Union, cast, get_args, get_origin, get_type_hints
 
+from gateway.common.util.type_aliases import substituted, type_arguments, unaliased
 from gateway.consumer.source import DeclarationError
 lazy from sparkplug import payload as sparkplug_payload  # protobuf is large
 lazy from sparkplug.model import PayloadError
@@ -26,6 +27,7 @@ def decoder(decode: Decode) -> Callable[[bytes], Any] | None:
 
     A built-in decoder raises DecodeError; a custom function raises its own exceptions.
     """
+    decode = _bare(decode)
     name = decode.__name__ if isinstance(decode, types.ModuleType) else decode
     if name == "bytes" or name is bytes:
         return None
@@ -37,10 +39,10 @@ def decoder(decode: Decode) -> Callable[[bytes], Any] | None:
         return _json
     if name == "sparkplug":
         return _sparkplug()
-    if isinstance(decode, type):
+    if isinstance(decode, type) or _is_dataclass(decode):
         return _model(decode)
-    if callable(decode):
-        return decode
+    if callable(decode) and get_origin(decode) is None:
+        return cast(Callable[[bytes], Any], decode)
     raise DeclarationError(
         f'decode={decode!r}: expected bytes, str, int, float, "json", "sparkplug", a model class or a function'
     )
@@ -80,17 +82,20 @@ def _sparkplug() -> Callable[[bytes], Any]:
     return decode
 
 
-def _model(model: type[Any]) -> Callable[[bytes], Any]:
+def _model(model: Any) -> Callable[[bytes], Any]:
     validate = getattr(model, "model_validate_json", None)
     if validate is not None:
         return _validated(validate)
-    if not dataclasses.is_dataclass(model):
+    if not _is_dataclass(model):
         raise DeclarationError(
             f"decode={model.__name__}: expected a dataclass, a pydantic model or a function of the payload"
         )
 
     def decode(payload: bytes) -> Any:
-        return _object(model, _json(payload), model.__name__)
+        try:
+            return _object(model, _json(payload), model.__name__)
+        except RecursionError:  # a recursive type allows any depth
+            raise DecodeError(f"{model.__name__}: nested too deeply") from None
 
     return decode
 
@@ -105,10 +110,31 @@ def _validated(validate: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
     return decode
 
 
-def _object(model: type[Any], given: object, where: str) -> Any:
+def _bare(kind: Any) -> Any:
+    """Remove what only names or marks a type: aliases, ``NewType``, ``Annotated`` and ``Final``."""
+    kind = unaliased(kind)
+    return _bare(get_args(kind)[0]) if get_origin(kind) in (Annotated, Final) else kind
+
+
+def _is_dataclass(kind: Any) -> bool:
+    """A generic one may have arguments, as in ``Sample[float]``."""
+    model = get_origin(kind) or kind
+    return isinstance(model, type) and dataclasses.is_dataclass(model)
+
+
+def _field_types(kind: Any) -> dict[str, Any]:
+    """Return the type of each field of a dataclass, with the type arguments that it and its bases were given."""
+    model, arguments = get_origin(kind) or kind, type_arguments(kind)
+    hints = get_type_hints(model)
+    for base in filter(_is_dataclass, reversed(types.get_original_bases(model))):
+        hints |= {name: hint for name, hint in _field_types(base).items() if name not in model.__annotations__}
+    return {name: substituted(hint, arguments) for name, hint in hints.items()}
+
+
+def _object(kind: Any, given: object, where: str) -> Any:
     if not isinstance(given, Mapping):
         raise DecodeError(f"{where}: expected an object, not {_shown(given)}")
-    hints = get_type_hints(model)
+    model, hints = get_origin(kind) or kind, _field_types(kind)
     values: dict[str, Any] = {}
     for field in dataclasses.fields(model):
         if field.name in given and field.init:
@@ -121,10 +147,11 @@ def _object(model: type[Any], given: object, where: str) -> Any:
 
 def _value(kind: Any, given: object, where: str) -> Any:
     """Convert the JSON value ``given`` to ``kind``. Types that JSON lacks are left unchanged."""
+    kind = _bare(kind)
     origin, inner = get_origin(kind), get_args(kind)
-    if origin in (Union, types.UnionType):
+    if origin is Union:
         return _one_of(inner, given, where)
-    if dataclasses.is_dataclass(kind) and isinstance(kind, type):
+    if _is_dataclass(kind):
         return _object(kind, given, where)
     if origin is list and isinstance(given, list):
         return [_value(inner[0], item, f"{where}[{i}]") for i, item in enumerate(given)]
@@ -145,7 +172,7 @@ def _one_of(kinds: tuple[Any, ...], given: object, where: str) -> Any:
         try:
             return _value(kind, given, where)
         except DecodeError as reason:
-            error = reason if kind is not type(None) else error
+            error = reason if _bare(kind) is not type(None) else error
     raise error
 
 

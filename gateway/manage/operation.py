@@ -12,7 +12,6 @@ import dataclasses
 import functools
 import inspect
 import threading
-import types
 import typing
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
@@ -20,6 +19,7 @@ from typing import Any, BinaryIO, Concatenate, Final, NamedTuple, final
 
 from gateway.common.errors import ForbiddenError
 from gateway.common.settings.lock import settings_lock
+from gateway.common.util.type_aliases import unaliased
 from gateway.manage import audit
 from gateway.manage.draft import Draft, PreviewEnd
 from gateway.manage.gateway import Caller, Gateway
@@ -110,7 +110,7 @@ class Operation[**P, R]:
 
     @property
     def downloads(self) -> bool:
-        return self.function.__annotations__["return"] is Download
+        return unaliased(self.function.__annotations__["return"]) is Download
 
     def arguments(self, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
         """Map the arguments of a call to their parameter names. Defaults are left out."""
@@ -178,14 +178,16 @@ def chunks_of(file: BinaryIO) -> Iterator[bytes]:
 
 
 def _schema(annotation: Any) -> dict[str, Any]:
+    annotation = unaliased(annotation)
     origin, inner = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:
         return {**_schema(inner[0]), **inner[1]._asdict()}
     if origin is typing.Literal:
         return {"type": "string", "enum": list(inner)}
-    if origin in (types.UnionType, typing.Union):  # X | None
+    if origin is typing.Union:  # X | None
         schema = _schema(inner[0])
-        return schema | {"type": [schema["type"], "null"]}
+        allows_null = isinstance(schema["type"], list)  # X may be an alias of such a union
+        return schema if allows_null else schema | {"type": [schema["type"], "null"]}
     if origin is list:
         return {"type": "array", "items": _schema(inner[0])}
     return {"type": _TYPES[origin or annotation]}

@@ -5,6 +5,8 @@ import types
 import typing
 from collections.abc import Mapping, Sequence
 
+from gateway.common.util.type_aliases import unaliased
+
 _hints = functools.cache(typing.get_type_hints)
 
 
@@ -24,7 +26,8 @@ def whole(kind, given):
 
 
 def _choices(kind):
-    return typing.get_args(kind) if typing.get_origin(kind) in (typing.Union, types.UnionType) else (kind,)
+    kind = unaliased(kind)
+    return tuple(map(unaliased, typing.get_args(kind))) if typing.get_origin(kind) is typing.Union else (kind,)
 
 
 def _empty(kind):

@@ -2,8 +2,8 @@
 
 import json
 from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass, field, make_dataclass
+from typing import Annotated, Any, Final, NewType
 
 import pytest
 
@@ -143,3 +143,87 @@ def test_dataclass_takes_null_and_keeps_its_own_fields_and_checks():
     for payload in (b'{"cm": true}', b'{"cm": -1}'):
         with pytest.raises(DecodeError):
             made(Level, payload)
+
+
+type Celsius = float
+type Temperature = Celsius
+type Marked = Annotated[Celsius, "in the oven"]
+type Nothing = None
+type Path = list[Spot]
+type QuotedPath = list["Spot"]
+type Several[T] = list[T]
+type Same[T] = T
+type Either[A, B] = list[B] | A
+type Numbers[T = float] = list[T]
+type Tree = list[Tree] | Spot
+type Place = Spot
+Kelvin = NewType("Kelvin", float)
+SPOT = {"x": 1, "y": 2}
+
+
+@dataclass
+class Sample[T]:
+    value: T
+
+
+@dataclass
+class Samples[T](Sample[list[T]]):
+    pass
+
+
+@dataclass
+class Warmth(Sample[Celsius]):
+    pass
+
+
+def field_of(kind: Any, given: object) -> Any:
+    return made(make_dataclass("Holder", [("field", kind)]), json.dumps({"field": given}).encode()).field
+
+
+@pytest.mark.parametrize(
+    ("kind", "given", "expected", "wrong"),
+    [
+        (Celsius, 21, 21.0, "ERR"),
+        (Temperature, 21, 21.0, "ERR"),
+        (Marked, 21, 21.0, "ERR"),
+        (Kelvin, 21, 21.0, "ERR"),
+        (Final[Celsius], 21, 21.0, "ERR"),
+        (Celsius | None, 21, 21.0, "ERR"),
+        (Celsius | Nothing, None, None, "ERR"),
+        (list[Celsius], [21], [21.0], ["ERR"]),
+        (Path, [SPOT], [Spot(1.0, 2.0)], [21]),
+        (QuotedPath, [SPOT], [Spot(1.0, 2.0)], [21]),
+        (Several[Place], [SPOT], [Spot(1.0, 2.0)], [21]),
+        (Several[Several[Kelvin]], [[21]], [[21.0]], [["ERR"]]),
+        (Several, ["any"], ["any"], "ERR"),
+        (Same[float], 21, 21.0, "ERR"),
+        (Either[str, float], [21], [21.0], 21),
+        (Numbers, [21], [21.0], ["ERR"]),
+        (Tree, [[SPOT], SPOT], [[Spot(1.0, 2.0)], Spot(1.0, 2.0)], [[21]]),
+        (Sample[Celsius], {"value": 21}, Sample(21.0), {"value": "ERR"}),
+        (Samples[Celsius], {"value": [21]}, Samples([21.0]), {"value": ["ERR"]}),
+        (Warmth, {"value": 21}, Warmth(21.0), {"value": "ERR"}),
+    ],
+    ids=str,
+)
+def test_field_is_converted_and_checked_whatever_names_its_type(kind, given, expected, wrong) -> None:
+    assert repr(field_of(kind, given)) == repr(expected)
+    with pytest.raises(DecodeError, match=r"Holder\.field.*: expected"):
+        field_of(kind, wrong)
+
+
+def test_payload_nested_too_deeply_for_a_recursive_type_is_refused() -> None:
+    with pytest.raises(DecodeError, match="nested too deeply"):
+        made(Sample[Tree], b'{"value": %b%b}' % (b"[" * 2000, b"]" * 2000))
+
+
+def test_whole_payload_may_be_declared_by_an_alias() -> None:
+    assert made(Celsius, b"21.5") == made(Kelvin, b"21.5") == 21.5
+    assert made(Place, json.dumps(SPOT).encode()) == Spot(1.0, 2.0)
+    assert made(Sample[Place], json.dumps({"value": SPOT}).encode()) == Sample(Spot(1.0, 2.0))
+
+
+@pytest.mark.parametrize("decode", [Path, list[Spot], Tree], ids=str)
+def test_list_or_union_is_no_declaration_of_a_whole_payload(decode: Any) -> None:
+    with pytest.raises(DeclarationError):
+        decoder(decode)

@@ -5,7 +5,6 @@ strings.
 import dataclasses
 import json
 from collections.abc import Sequence
-from types import UnionType
 from typing import Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
 
 import pytest
@@ -19,6 +18,7 @@ from gateway.common.status.sessions import SessionRow
 from gateway.common.status.sparkplug import DecodedStatus, LossWindowRow, NodeFactsRow, ReplayRow
 from gateway.common.status.store import PacingStatus, WearStatus
 from gateway.common.status.uplinks import ListedUplink, UplinkStatus
+from gateway.common.util.type_aliases import unaliased
 from gateway.web import metrics
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import Broker, free_port
@@ -26,8 +26,9 @@ from tests.support.process.harness import Broker, free_port
 
 def mismatches(value, kind, path=""):
     """List the places where a JSON value does not have the declared type."""
+    kind = unaliased(kind)
     origin, inner = get_origin(kind), get_args(kind)
-    if origin in (Union, UnionType):
+    if origin is Union:
         return min((mismatches(value, one, path) for one in inner), key=len)
     if is_typeddict(kind) and isinstance(value, dict):
         hints = get_type_hints(kind)
