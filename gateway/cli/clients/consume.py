@@ -10,6 +10,7 @@ from dataclasses import asdict
 from typing import Annotated
 
 import typer
+lazy from prometheus_client import start_http_server
 
 from gateway.cli.common.options import UsageError
 from gateway.cli.common.terminal import say
@@ -98,11 +99,9 @@ def _log_to_stderr(form: str) -> None:
 
 def _serve(app: Consumer, port: int, program: str) -> None:
     try:
-        from prometheus_client import start_http_server
+        app.metrics()
+        start_http_server(port, "127.0.0.1")
     except ImportError:
         raise UsageError(f"--metrics {port}: expected prometheus_client to be installed") from None
-    app.metrics()
-    try:
-        start_http_server(port, "127.0.0.1")
     except OSError as error:
         raise UsageError(f"--metrics {port}: {error.strerror or error}") from None

@@ -1,5 +1,6 @@
 """``forebay image build``, ``verify`` and ``bundle``."""
 
+import importlib
 import json
 from pathlib import Path
 from typing import Annotated
@@ -14,6 +15,7 @@ from gateway.cli.common.terminal import JsonOption, print_error, print_note, say
 from gateway.cli.image import keys
 from gateway.cli.image.flash import flash_command
 from gateway.cli.image.keys import OUT, SigningOption
+lazy from gateway.appliance.image.build import BuildRequest, source_epoch
 lazy from gateway.appliance.image.build import build as build_image
 lazy from gateway.appliance.image.bundling import make_bundle
 lazy from gateway.appliance.image.keys import find_signing
@@ -37,7 +39,7 @@ def build(
 ) -> None:
     """Build an image, with its block map, bill of materials and signature beside it. Needs root."""
     try:
-        from gateway.appliance.image.build import BuildRequest, source_epoch
+        importlib.import_module("gateway.appliance.image.build")
     except ModuleNotFoundError as error:
         raise UsageError(f'{error.name} is not installed: pip install "forebay[image]", or run make image') from None
     _require_board(board, tree)

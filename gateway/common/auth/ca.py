@@ -4,6 +4,7 @@
 """
 
 import datetime
+import importlib
 import ipaddress
 import json
 import re
@@ -75,7 +76,7 @@ class Authority:
 
     def create(self, name: str, days: int = AUTHORITY_DAYS, key_type: KeyType = "ec") -> None:
         """Create the CA's key and certificate. Raises CertificateError if they exist."""
-        x509 = _x509()
+        _require_cryptography()
         with self._changing():
             if self._key.exists() or self.certificate.exists():
                 raise CertificateError(f"{self.folder}: already contains a certificate authority")
@@ -84,7 +85,7 @@ class Authority:
             end = self._now + datetime.timedelta(days=days)
             made = self._builder(subject, subject, key.public_key(), key.public_key(), self._now - _SKEW, end)
             made = made.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-            made = made.add_extension(_usage(x509, key_cert_sign=True, crl_sign=True), critical=True)
+            made = made.add_extension(_usage(key_cert_sign=True, crl_sign=True), critical=True)
             replace(self._key, _private(key), SECRET)
             replace(self.certificate, _public(_sign(made, key)), PUBLIC)
             self._save([])
@@ -117,7 +118,7 @@ class Authority:
             return self._issue(name, last[-1].server, last[-1].hosts, days, key_type=self._key_type_of(name))
 
     def _key_type_of(self, name: str) -> KeyType | None:
-        x509 = _x509()
+        _require_cryptography()
         try:
             old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
         except OSError, ValueError:
@@ -129,7 +130,7 @@ class Authority:
 
         With ``widen``, the new certificate's validity period also includes that of the old certificate.
         """
-        x509 = _x509()
+        _require_cryptography()
         with self._changing():
             with reraised(ValueError, as_=CertificateError, about=f"{name}: its certificate cannot be used"):
                 old = x509.load_pem_x509_certificate((self.folder / "issued" / f"{name}.crt").read_bytes())
@@ -166,8 +167,8 @@ class Authority:
         covering: x509.Certificate | None = None,
     ) -> tuple[Path, Path]:
         check_name(name)
-        x509 = _x509()
-        own, certificate = self._load(x509)
+        _require_cryptography()
+        own, certificate = self._load()
         lifetime = datetime.timedelta(days=days)
         start, end = self._now - _SKEW, min(self._now + lifetime, certificate.not_valid_after_utc)
         if covering is not None:
@@ -176,11 +177,11 @@ class Authority:
         public_key = public_key if key is None else key.public_key()
         made = self._builder(certificate.subject, _subject(name), own.public_key(), public_key, start, end)
         made = made.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        usage = _usage(x509, digital_signature=True, key_encipherment=_type_of(public_key) == "rsa")
+        usage = _usage(digital_signature=True, key_encipherment=_type_of(public_key) == "rsa")
         made = made.add_extension(usage, critical=True)
         use = ExtendedKeyUsageOID.SERVER_AUTH if server else ExtendedKeyUsageOID.CLIENT_AUTH
         made = made.add_extension(x509.ExtendedKeyUsage([use]), critical=False)
-        names = [_alternative(x509, host) for host in (hosts or (name,))]
+        names = [_alternative(host) for host in (hosts or (name,))]
         made = made.add_extension(x509.SubjectAlternativeName(names), critical=False)
         signed = _sign(made, own)
         folder = self.folder / "issued"
@@ -199,7 +200,7 @@ class Authority:
         replace(files[0], _public(signed) + (_public(certificate) if server else b""), PUBLIC)
         return files
 
-    def _load(self, x509: Any) -> tuple[Any, x509.Certificate]:
+    def _load(self) -> tuple[Any, x509.Certificate]:
         try:
             key: Any = load_pem_private_key(self._key.read_bytes(), None)
             return key, x509.load_pem_x509_certificate(self.certificate.read_bytes())
@@ -213,7 +214,6 @@ class Authority:
     def _builder(
         self, issuer: Any, subject: Any, signer: Any, public_key: Any, start: datetime.datetime, end: datetime.datetime
     ) -> Any:
-        x509 = _x509()
         made = x509.CertificateBuilder().issuer_name(issuer).subject_name(subject).public_key(public_key)
         made = made.serial_number(x509.random_serial_number())
         made = made.not_valid_before(start).not_valid_after(end)
@@ -222,12 +222,13 @@ class Authority:
 
     def _revoke(self, rows: Sequence[Issued]) -> None:
         """Write the CRL. It is valid for as long as the CA, because clients do not fetch updates."""
-        x509 = _x509()
-        key, certificate = self._load(x509)
+        _require_cryptography()
+        key, certificate = self._load()
         made = x509.CertificateRevocationListBuilder().issuer_name(certificate.subject)
         made = made.last_update(self._now - _SKEW).next_update(certificate.not_valid_after_utc)
         # distinguishes this CRL from that of another CA with the same name
-        signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(certificate.public_key())
+        public_key: Any = certificate.public_key()
+        signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(public_key)
         made = made.add_extension(signer, critical=False)
         for row in rows:
             if row.revoked:
@@ -264,13 +265,11 @@ def read_index(folder: Path) -> list[Issued]:
         raise CertificateError(f"{path}: is damaged: {error}") from None
 
 
-def _x509() -> Any:
-    """Import the X.509 module of ``cryptography``. Raises CertificateError if the package is missing."""
+def _require_cryptography() -> None:
     try:
-        from cryptography import x509
+        importlib.import_module("cryptography.x509")
     except ImportError:
         raise CertificateError('the package cryptography is missing: pip install "forebay[cert]"') from None
-    return x509
 
 
 def _generate(key_type: KeyType) -> Any:
@@ -282,14 +281,13 @@ def _type_of(public_key: Any) -> KeyType:
 
 
 def _subject(name: str) -> Any:
-    x509 = _x509()
     try:
         return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     except ValueError:
         raise SubjectError(f"{name!r}: expected a name of 1 to 64 characters") from None
 
 
-def _usage(x509: Any, **uses: bool) -> Any:
+def _usage(**uses: bool) -> Any:
     every = (
         *("digital_signature", "content_commitment", "key_encipherment", "data_encipherment", "key_agreement"),
         *("key_cert_sign", "crl_sign", "encipher_only", "decipher_only"),
@@ -297,7 +295,7 @@ def _usage(x509: Any, **uses: bool) -> Any:
     return x509.KeyUsage(**{name: uses.get(name, False) for name in every})
 
 
-def _alternative(x509: Any, host: str) -> Any:
+def _alternative(host: str) -> Any:
     with suppress(ValueError):
         return x509.IPAddress(ipaddress.ip_address(host))
     try:

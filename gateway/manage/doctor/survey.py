@@ -23,7 +23,7 @@ def main() -> int:
         os.nice(NICENESS)
     out_of_memory.set_score(out_of_memory.CHORE)
 
-    # The imports are most of the work, so they come after that.
+    # The imports are most of the work. They are lazy, so they come after that.
     sources = SettingsOrigins.decoded(sys.stdin.read())
     settings = for_management(sources)
     examine(Gateway(sources, Caller("the health survey", READ_ONLY), lambda _warning: None, settings, settings))

@@ -25,9 +25,7 @@ from gateway.manage.live_values.value_labels import SourceLabels
 from gateway.manage.machines.topic_selection import topic_selection
 from gateway.mqtt.packets import Publish
 from sparkplug.topic import CERTIFICATES
-lazy from gateway.manage.live_values.last_values import (
-    LastValues,  # it is imported at its first use, since protobuf takes several megabytes
-)
+lazy from gateway.manage.live_values.last_values import LastValues  # protobuf takes several megabytes
 
 _FLUSH_S: Final = 1.0
 _RETAINED_S: Final = 0.1  # for the retained messages and births to arrive

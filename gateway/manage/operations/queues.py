@@ -20,6 +20,8 @@ from gateway.manage.delivery.queued_rows import queued_row
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import CHUNK_BYTES, Download, Range, operation
 from gateway.manage.operations.sessions import session_named
+
+# It loads the Sparkplug decoder.
 lazy from gateway.manage.delivery.queue_csv import csv_lines, json_lines, table_for_queue, with_births
 
 EDIT_TIMEOUT_S: Final = 600
@@ -52,7 +54,6 @@ def export(
     if format not in ("jsonl", "csv"):
         raise UsageError(f"format {format}: expected jsonl or csv")
     if format == "csv" or options is not None:
-        # imported late, since it loads the Sparkplug decoder
         database = gateway.data_dir / "forebay.db"
         table = table_for_queue(gateway, session_id, options)
         named = with_births(messages, database)

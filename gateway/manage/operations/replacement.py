@@ -51,13 +51,15 @@ from gateway.manage.machines.source_lookup import (
 from gateway.manage.operation import operation
 from gateway.manage.operations import source_changes, sources
 from gateway.manage.wording.history_text import resend_command, resend_offer
+
+# It loads the Sparkplug decoder.
 lazy from gateway.manage.machines.counters import (
     Number,
     before_restart,
     first_counts,
-    last_numbers,  # it loads the Sparkplug decoder
+    last_numbers,
     offset_rows,
-    restarts_of,  # it loads the Sparkplug decoder
+    restarts_of,
 )
 lazy from gateway.manage.machines.plc_swap import PlcSwap, added_at, keys_of_device  # it loads the Sparkplug decoder
 lazy from gateway.manage.machines.restarts import Restart

@@ -1,8 +1,8 @@
 """The private CA: ``ssl`` accepts its certificates, and rejects revoked ones."""
 
-import builtins
 import ssl
 import stat
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -129,14 +129,7 @@ def test_failures_give_a_one_line_error(authority: Authority, tmp_path: Path) ->
 
 
 def test_missing_package_gives_a_one_line_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    real = builtins.__import__
-
-    def without(name: str, *rest: Any, **more: Any) -> Any:
-        if name.startswith("cryptography"):
-            raise ImportError(name)
-        return real(name, *rest, **more)
-
-    monkeypatch.setattr(builtins, "__import__", without)
+    monkeypatch.setitem(sys.modules, "cryptography.x509", None)
     with pytest.raises(CertificateError, match="the package cryptography is missing"):
         Authority(tmp_path / "ca", NOW_MS).create("Plant")
 
