@@ -1,28 +1,28 @@
 """The ASGI application: its routes, and the security and cache headers of every response."""
 
+import asyncio
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from starlette.applications import Starlette
 from starlette.datastructures import MutableHeaders
 from starlette.middleware import Middleware
-from starlette.routing import Mount, Route
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, PlainTextResponse, Response
+from starlette.routing import Match, Mount, Route, Router
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from gateway.web import manual, own_password
-from gateway.web.api import Api
-from gateway.web.forms.routes import form_routes
+from gateway.web import manual
+from gateway.web.connections import without_deadline
 from gateway.web.health import Health
-from gateway.web.live import live
-from gateway.web.machine_data import MachineData
-from gateway.web.manage_pages import ManagePages
-from gateway.web.navigation import OWN_PASSWORD
 from gateway.web.origin import SameOriginOnly
 from gateway.web.page_state import PageState
-from gateway.web.pages import Guard, PageHandlers
-from gateway.web.tags_page import TAGS_BYTES_MAX, TagsPage
+lazy from gateway.web.api import Api
+lazy from gateway.web.forms.routes import form_routes
+lazy from gateway.web.page_routes import page_routes
 
 HEADERS: Final = {
     "content-security-policy": (
@@ -37,64 +37,82 @@ HEADERS: Final = {
     "permissions-policy": "camera=(), geolocation=(), microphone=()",
 }
 STATIC: Final = ("/static/", f"{manual.PATH}/")
+API: Final = "/api/"
 
 
-def application(state: PageState) -> ASGIApp:
-    """The ASGI application."""
+class RouteGroup(NamedTuple):
+    is_api: bool
+    load: Callable[[PageState], list[Route]]
+
+
+# The lambdas keep the imports lazy. The forms come last, since they load nearly every operation.
+ROUTE_GROUPS: Final = (
+    RouteGroup(True, lambda state: Api(state).routes()),
+    RouteGroup(False, lambda state: page_routes(state)),
+    RouteGroup(False, lambda state: form_routes(state)),
+)
+
+
+def application(state: PageState, on_loaded: Callable[[], None] = lambda: None) -> ASGIApp:
+    """The ASGI application. It calls ``on_loaded`` whenever it has loaded a group of routes."""
     settings = state.settings
     health = Health(state.access, state.poll, state.health, settings.http_metrics_open, settings.http_session_metrics)
-    pages, guard = PageHandlers(state), Guard(state)
-    manage = ManagePages(state, pages)
-    data = MachineData(state, pages)
-    tags = TagsPage(state, pages)
     routes = [
         Route("/metrics", health.metrics),
         Route("/healthz", health.healthz),
         Route("/readyz", health.readyz),
-        *Api(state).routes(),
-        Route("/", guard.wrap(pages.overview)),
-        Route("/sources", guard.wrap(pages.sources)),
-        Route("/traffic", guard.wrap(pages.traffic)),
-        Route("/source", guard.wrap(pages.source)),
-        Route("/sources/tags", guard.wrap(tags.show, bytes_max=TAGS_BYTES_MAX), methods=["GET", "POST"]),
-        Route("/sources/tags.xlsx", guard.wrap(tags.download)),
-        Route("/source/trends.json", guard.wrap(data.trends)),
-        Route("/machines.json", guard.wrap(data.groups)),
-        Route("/values", guard.wrap(pages.values)),
-        Route("/destinations", guard.wrap(pages.destinations)),
-        Route("/destination", guard.wrap(pages.destination)),
-        Route("/backlog", guard.wrap(pages.backlog)),
-        Route("/diagnostics", guard.wrap(pages.diagnostics)),
-        Route("/report", guard.wrap(pages.report)),
-        Route("/report.csv", guard.wrap(pages.report_csv)),
-        Route("/history.csv", guard.wrap(pages.history_file)),
-        Route("/history.xlsx", guard.wrap(pages.history_file)),
-        Route("/history.jsonl", guard.wrap(pages.history_file)),
-        Route("/sessions", guard.wrap(pages.sessions)),
-        Route("/session", guard.wrap(pages.session)),
-        Route("/session/queue.csv", guard.wrap(manage.queue)),
-        Route("/session/end", guard.wrap(pages.session_end), methods=["GET", "POST"]),
-        Route("/flows", guard.wrap(pages.flows)),
-        *form_routes(state, pages, guard),
-        Route("/system", guard.wrap(manage.system), methods=["GET", "POST"]),
-        Route("/uplinks", guard.wrap(pages.destinations)),
-        Route("/topics", guard.wrap(manage.topics)),
-        Route("/trend", guard.wrap(manage.trend)),
-        Route("/ca.crt", guard.wrap(manage.ca)),
-        Route("/setup", guard.wrap(manage.setup, open=True), methods=["GET", "POST"]),
-        Route("/sparkplug", guard.wrap(pages.sparkplug)),
-        Route("/node", guard.wrap(pages.node)),
-        Route("/node/rebirth", guard.wrap(pages.rebirth), methods=["POST"]),
-        Route(OWN_PASSWORD, guard.wrap(partial(own_password.page, state, pages)), methods=["GET", "POST"]),
-        Route("/log", guard.wrap(pages.log)),
-        Route("/live", guard.wrap(lambda request, *_: live(state, request))),
-        Route("/login", guard.wrap(pages.login, open=True), methods=["GET", "POST"]),
-        Route("/logout", guard.wrap(pages.logout, open=True), methods=["POST"]),
         Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
         manual.mount(),
     ]
-    middleware = [Middleware(SameOriginOnly, state.access.log)]
-    return Headers(Starlette(routes=routes, middleware=middleware, exception_handlers={404: pages.not_found}))
+    middleware = [Middleware(SameOriginOnly, state.access.log), Middleware(LoadRoutes, state, on_loaded)]
+    handlers = {404: partial(_not_found, state)}
+    return Headers(Starlette(routes=routes, middleware=middleware, exception_handlers=handlers))
+
+
+async def _not_found(state: PageState, request: Request, _: Exception) -> Response:
+    """Answer an unknown address. The page needs no login, so it tells nothing about the gateway."""
+    if request.url.path.startswith(API):
+        return PlainTextResponse("Not Found", 404)
+    values = {"title": "No such page", "text": "This address leads to no page of the gateway.", "back": "/"}
+    page = await asyncio.to_thread(lambda: state.pages.page("message", values))  # it may have to load the templates
+    return HTMLResponse(page, 404)
+
+
+@final
+class LoadRoutes:
+    """ASGI middleware. Adds groups of routes until one fits the request, so that unused modules take no memory.
+
+    A thread imports them, since that takes seconds on a small board.
+    """
+
+    def __init__(self, app: ASGIApp, state: PageState, on_loaded: Callable[[], None]) -> None:
+        self._app = app
+        self._state = state
+        self._on_loaded = on_loaded
+        self._unloaded = list(ROUTE_GROUPS)
+        self._loading = asyncio.Lock()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        router: Router = scope["app"].router
+        while group := self._needed(router, scope):
+            with without_deadline(scope):
+                await self._load(group, router)
+        await self._app(scope, receive, send)
+
+    async def _load(self, group: RouteGroup, router: Router) -> None:
+        async with self._loading:
+            if group in self._unloaded:  # or another request has loaded it meanwhile
+                router.routes += await asyncio.to_thread(group.load, self._state)
+                self._unloaded.remove(group)
+                self._on_loaded()
+
+    def _needed(self, router: Router, scope: Scope) -> RouteGroup | None:
+        if scope["type"] != "http":
+            return None
+        groups = [group for group in self._unloaded if group.is_api == scope["path"].startswith(API)]
+        if not groups or any(route.matches(scope)[0] is Match.FULL for route in router.routes):
+            return None
+        return groups[0]
 
 
 @final

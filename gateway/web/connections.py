@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 import socket
 from collections import Counter
+from collections.abc import Iterator
 from typing import Any, Final, final
 
 from starlette.requests import Request
+from starlette.types import Scope
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from gateway.broker.net.throttle import network_of
@@ -23,6 +25,19 @@ def trust(request: Request) -> None:
         connection.is_trusted = True
 
 
+@contextlib.contextmanager
+def without_deadline(scope: Scope) -> Iterator[None]:
+    """Stop the clock of a request's connection, while the delay is the gateway's own."""
+    connection = scope.get("state", {}).get(_STATE)
+    if connection is not None:
+        connection.is_kept_waiting = True
+    try:
+        yield
+    finally:
+        if connection is not None:
+            connection.is_kept_waiting = False
+
+
 @final
 class Connection:
     """One accepted socket, from before its TLS handshake."""
@@ -31,6 +46,7 @@ class Connection:
         self.sock = sock
         self.address = network_of(host)
         self.is_trusted = False
+        self.is_kept_waiting = False
         self.transport: asyncio.Transport | None = None
         self._among = among
         among[self] = None
@@ -105,7 +121,9 @@ class Protocol(H11Protocol):
     def _expire(self, periods: int) -> None:
         cycle: Any = self.cycle
         is_answering = cycle is not None and not cycle.response_complete
-        if self._connection.is_trusted:
+        if self._connection.is_kept_waiting:
+            self._wait(REQUEST_HEADS)
+        elif self._connection.is_trusted:
             if not is_answering:
                 self.transport.close()  # after the rest of a download
         elif is_answering and periods:

@@ -1,5 +1,6 @@
 """Metrics and health endpoints."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, final
 
@@ -13,8 +14,8 @@ from gateway.common.status.broker import Report
 from gateway.common.status.health import Health as Verdict
 from gateway.web.access import Access, is_local
 from gateway.web.control import NoBrokerError
-from gateway.web.metrics import encode
 from gateway.web.poll import Poll
+lazy from gateway.web.metrics import encode
 
 REALM: Final = {"www-authenticate": 'Basic realm="forebay", charset="UTF-8"'}
 
@@ -46,7 +47,9 @@ class Health:
             report = await self._poll.fresh()
         except NoBrokerError as error:
             return PlainTextResponse(f"{error}\n", 503)
-        text, content_type = encode(report, request.headers.get("accept", ""), self._sessions, await self._verdict())
+        accept, verdict = request.headers.get("accept", ""), await self._verdict()
+        # With the lambda, the thread also imports the encoder.
+        text, content_type = await asyncio.to_thread(lambda: encode(report, accept, self._sessions, verdict))
         return Response(text, headers={"content-type": content_type})
 
     async def healthz(self, request: Request) -> Response:

@@ -86,7 +86,7 @@ async def _serve(settings: Settings, log: Log, companion: bool) -> None:
     access = Access(passwords, roles, key, settings.http_login == "always", time.monotonic, access_log, logouts)
     poll = Poll(Control(settings.control_socket), max(SESSIONS, settings.http_session_metrics))
     state = PageState(settings, access, poll, Control(settings.control_socket), log)
-    serving = Serving(settings, application(state), log)
+    serving = Serving(settings, application(state, on_loaded=gc.freeze), log)
     tasks: list[asyncio.Task[object]] = [asyncio.create_task(poll.run()), asyncio.create_task(state.saved.last_valid())]
     if companion and settings_faults.is_service():
         tasks.append(asyncio.create_task(Fallback(settings, serving, log, stopping.set).run()))

@@ -10,7 +10,7 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Mount
 from starlette.staticfiles import StaticFiles
 
-from gateway.common.problems.catalogue import PROBLEMS
+lazy from gateway.common.problems.catalogue import PROBLEMS
 
 PATH: Final = "/manual"
 _HERE: Final = Path(__file__).parent

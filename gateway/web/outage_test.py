@@ -11,8 +11,7 @@ from gateway.common.status.broker import Status
 from gateway.common.status.outputs import CONNECTED
 from gateway.common.status.sessions import SessionRow
 from gateway.common.util.files import replace
-from gateway.manage.delivery.queued import WAITED_MS, in_session
-from gateway.web.views.destinations import losses
+from gateway.manage.delivery.queued import WAITED_MS, in_session, losses
 
 FILE: Final = "outage-test.json"
 OUTAGE_MS: Final = 900_000

@@ -22,7 +22,7 @@ from gateway.manage.delivery.stored_report import DEFAULT_PERIOD
 from gateway.manage.gateway import Caller
 from gateway.manage.machines.source_directory import find_source
 from gateway.manage.operation import Operation
-from gateway.manage.operations import history_export, history_workbook, nodes, report, sessions
+from gateway.manage.operations import report, sessions
 from gateway.web.access import Visitor, address_of
 from gateway.web.api import respond
 from gateway.web.callers import HttpError
@@ -37,6 +37,7 @@ from gateway.web.runner import Outcome
 from gateway.web.views import backlog, destination_page, names, timeline, times
 from gateway.web.views.machine_table import Listing
 from gateway.web.views.machines import Group, groups_of
+lazy from gateway.manage.operations import history_export, history_workbook, nodes
 
 FORM_BYTES_MAX: Final = 262_144
 FORM_FIELDS_MAX: Final = 2000
@@ -408,13 +409,6 @@ class PageHandlers:
 
     def message(self, visitor: Visitor, title: str, here: str, text: str, status: int, back: str = "") -> Response:
         return self.show("message", visitor, title, here, status, text=wording.shown(text, ()), back=back or here)
-
-    async def not_found(self, request: Request, _: Exception) -> Response:
-        """Answer an unknown address. The page needs no login, so it tells nothing about the gateway."""
-        if request.url.path.startswith("/api/"):
-            return PlainTextResponse("Not Found", 404)
-        values = {"title": "No such page", "text": "This address leads to no page of the gateway.", "back": "/"}
-        return HTMLResponse(self._state.pages.page("message", values), 404)
 
 
 def own_path(to: str) -> str:

@@ -27,6 +27,7 @@ from gateway.common.util.files import FileVersion, file_version
 from gateway.common.util.filter_index import FilterIndex
 from gateway.common.util.times import utc_ms
 from gateway.manage.delivery.lasting_drops import Lacking
+from gateway.manage.delivery.queued import losses
 from gateway.manage.machines.source_directory import (
     LISTED_MS,
     NO_FACTS,
@@ -179,7 +180,7 @@ class Plant:
 
     async def destinations(self, status: Status | None, reasons: Sequence[Reason] = ()) -> Destinations:
         queues = await self.queues()
-        has_drops = any(destinations.losses(session["drops"]) for session in queues.sessions)
+        has_drops = any(losses(session["drops"]) for session in queues.sessions)
         lacking = await self._lacking() if has_drops else {}
         return destinations.destinations(await self._saved.last_valid(), status, queues, reasons, lacking)
 

@@ -5,8 +5,8 @@ but they end by themselves, so they do not count (``core/inbound/floods.py``). T
 """
 
 from collections import deque
-from statistics import fmean
 from typing import Final, final
+lazy from statistics import fmean
 
 from gateway.broker.core.router import Router
 from gateway.common.status.process import LoadPart, Overload

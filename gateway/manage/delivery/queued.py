@@ -4,9 +4,11 @@ The broker reports the waiting messages apart from those in flight. An output wi
 flight, and may have none waiting.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 from gateway.common.status.broker import Status
+from gateway.common.status.drop_reasons import drop_reason
 from gateway.common.status.sessions import SessionRow
 from gateway.common.util.units import size
 
@@ -30,3 +32,7 @@ def has_backlog(status: Status) -> bool:
 def size_text(waiting_bytes: int, inflight: int) -> str:
     """Describe the size of a queue. The broker does not report that of the messages in flight."""
     return f"{size(waiting_bytes)} waiting, {inflight:,} in flight" if inflight else size(waiting_bytes)
+
+
+def losses(drops: Mapping[str, int]) -> int:
+    return sum(n for reason, n in drops.items() if not drop_reason(reason).best_effort)

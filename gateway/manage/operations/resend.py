@@ -56,12 +56,12 @@ from gateway.manage.gateway import Gateway
 from gateway.manage.machines.source_lookup import look_up, read_facts, traffic_rows
 from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.operation import operation
-from gateway.manage.operations.history_export import parse_period
 from gateway.manage.operations.report import close_gaps
 lazy from gateway.broker_access.stored_revisions import stored_revisions  # it loads the store
 lazy from gateway.manage.delivery.reread_preview import differences  # it loads the Sparkplug decoder
 lazy from gateway.manage.machines.count_periods import count_periods  # it loads the Sparkplug decoder
 lazy from gateway.manage.machines.takeovers import takeovers  # it loads the store
+lazy from gateway.manage.operations.history_export import parse_period  # it loads the core
 
 _POLL_S: Final = 0.05
 _RESTART_S: Final = 180.0  # how long the broker may be away before the caller stops waiting

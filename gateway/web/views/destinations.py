@@ -17,7 +17,6 @@ from gateway.common.base.destinations import (
 from gateway.common.problems.catalogue import PROBLEMS
 from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
-from gateway.common.status.drop_reasons import drop_reason
 from gateway.common.status.health import OK, Reason
 from gateway.common.status.outputs import output_remarks
 from gateway.common.status.sessions import SenderRow, SessionRow, subscriptions_of
@@ -27,6 +26,7 @@ from gateway.manage.delivery import destination_states, queued
 from gateway.manage.delivery.destination_states import WORKING, Destination, DestinationState, is_reader
 from gateway.manage.delivery.lasting_drops import Lacking, lasting_drops
 from gateway.manage.delivery.link_security import UNKNOWN
+from gateway.manage.delivery.queued import losses
 from gateway.web.views import advice, replays
 from gateway.web.views.rows import GOOD, WARN, Queue, Row, link, per_second
 
@@ -56,10 +56,6 @@ class Destinations(NamedTuple):
 def path_of(kind: str, name: str) -> str:
     """Return the address of a destination's own page."""
     return link("/destination", name=name, kind=kind)
-
-
-def losses(drops: Mapping[str, int]) -> int:
-    return sum(n for reason, n in drops.items() if not drop_reason(reason).best_effort)
 
 
 def destinations(

@@ -11,10 +11,10 @@ from gateway.common.status.store import WearStatus
 from gateway.common.util import units
 from gateway.common.util.units import count, rate, size, span
 from gateway.manage.delivery import queued
+from gateway.manage.delivery.queued import losses
 from gateway.manage.wording import pair_text
 from gateway.web.render import Values
 from gateway.web.views import replays
-from gateway.web.views.destinations import losses
 from gateway.web.views.history import Chart, RecentFigures, chart
 from gateway.web.views.names import named
 from gateway.web.views.times import clock_of, localized

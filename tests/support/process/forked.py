@@ -18,6 +18,7 @@ import threading
 BROKERS = ("gateway.broker.server.broker", "gateway.server.broker")  # the second is that of 0.2.0 to 0.4.0
 DIAGNOSIS = ("gateway.manage.doctor.doctor", "gateway.manage.doctor.health")  # status and doctor import them late
 WEB = "gateway.web.main"
+WEB_AT_FIRST_USE = ("gateway.web.page_routes", "gateway.web.forms.routes", "gateway.web.metrics")
 # The programs that try out a PLC or a database, each with the costliest module that it imports late.
 PROBES = {"gateway.connectors.inputs": "asyncua", "gateway.connectors.outputs": "psycopg"}
 STAND_IN = os.path.join(os.path.dirname(__file__), "stand_in.py")
@@ -175,6 +176,9 @@ def preload(program: str) -> None:
     gc.disable()
     if program == WEB:
         importlib.import_module(WEB)
+        for module in WEB_AT_FIRST_USE:
+            with contextlib.suppress(ModuleNotFoundError):
+                importlib.import_module(module)
     elif program in PROBES:
         importlib.import_module(f"{program}.__main__")
         importlib.import_module(PROBES[program])

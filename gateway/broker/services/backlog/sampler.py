@@ -3,11 +3,11 @@
 from collections.abc import Iterable
 from typing import Final, final
 
-from gateway.broker.core.router import Router
-from gateway.broker.features.outcome_port import OutcomePort
-from gateway.broker.features.source_port import SourcePort
 from gateway.broker.services.backlog.backlog_log import CLIENT_ID_CHARS_MAX, INTERVAL_MS, QUEUES_MAX, Point
 from gateway.common.status.sessions import SessionRow
+lazy from gateway.broker.core.router import Router
+lazy from gateway.broker.features.outcome_port import OutcomePort
+lazy from gateway.broker.features.source_port import SourcePort
 
 VISITS_MAX: Final = 500  # queues that one sample searches for a new backlog
 WAITED_MS: Final = 2000  # younger messages are merely under way

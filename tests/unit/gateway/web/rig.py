@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Self, final
 
 import pytest
+from starlette.routing import BaseRoute
 
 from gateway.broker.net.control import CommandError, ControlProtocol, ControlServer
 from gateway.common.auth.passwords import Passwords
@@ -17,7 +18,7 @@ from gateway.common.util.log import Log
 from gateway.manage.machines.source_directory import NO_FACTS
 from gateway.web.access import COOKIE, Access, Roles
 from gateway.web.access_log import AccessLog
-from gateway.web.app import application
+from gateway.web.app import ROUTE_GROUPS, application
 from gateway.web.control import Control
 from gateway.web.logouts import Logouts
 from gateway.web.page_state import PageState
@@ -62,6 +63,11 @@ class Rig:
         self.app = application(self.site)
         self._path, self._broker = path, broker
         self._server: ControlServer | None = None
+
+    def all_routes(self) -> list[BaseRoute]:
+        """List the routes, also those that no request has loaded yet."""
+        at_start = application(self.site)._app.routes
+        return [*at_start, *(route for group in ROUTE_GROUPS for route in group.load(self.site))]
 
     async def __aenter__(self) -> Self:
         if self._broker:

@@ -1,9 +1,13 @@
 """The HTTP routes."""
 
+import asyncio
+import threading
 from pathlib import Path
 
 import pytest
 
+from gateway.web import app
+from tests.support.process.waiting import until
 from tests.unit.gateway.web.rig import FAR, Rig
 
 
@@ -45,3 +49,36 @@ async def test_form_without_a_valid_csrf_token_is_refused(tmp_path: Path, path: 
             said = await rig.post(path, token, {"id": "a/b"})
             assert said.status == 403
         assert [one["cmd"] for one in rig.asked if one["cmd"] != "report"] == []
+
+
+async def test_routes_are_loaded_once_and_beside_other_requests(tmp_path, monkeypatch):
+    may_end, loads = threading.Event(), []
+
+    def slowly(state):
+        loads.append(state)
+        assert may_end.wait(60)
+        return app.page_routes(state)
+
+    monkeypatch.setattr(app, "ROUTE_GROUPS", (app.RouteGroup(False, slowly),))
+    async with Rig(tmp_path) as rig:
+        logins = asyncio.gather(rig.get("/login", **FAR), rig.get("/login", **FAR))
+        await until(lambda: loads, "nothing is loaded")
+        assert (await rig.get("/healthz")).status == 200
+        may_end.set()
+        assert [answer.status for answer in await logins] == [200, 200]
+    assert len(loads) == 1
+
+
+async def test_routes_that_failed_to_load_are_tried_again(tmp_path, monkeypatch):
+    faults = [OSError("too many open files")]
+
+    def load(state):
+        if faults:
+            raise faults.pop()
+        return app.page_routes(state)
+
+    monkeypatch.setattr(app, "ROUTE_GROUPS", (app.RouteGroup(False, load),))
+    async with Rig(tmp_path) as rig:
+        with pytest.raises(OSError, match="too many open files"):
+            await rig.get("/login", **FAR)
+        assert (await rig.get("/login", **FAR)).status == 200

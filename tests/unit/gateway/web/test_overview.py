@@ -216,7 +216,7 @@ async def test_every_tab_and_next_step_leads_to_a_page(tmp_path):
     paths = {path for tab in TABS for path in (tab.path, *dict(tab.within))}
     paths |= {re.split("[?#]", problem.link.href)[0] for problem in catalogue.PROBLEMS.values()}
     async with Rig(tmp_path) as rig:
-        assert paths <= {route.path for route in rig.app._app.routes}
+        assert paths <= {route.path for route in rig.all_routes()}
     assert len(TABS) <= 7
 
 

@@ -51,7 +51,7 @@ async def test_each_route_refuses_missing_and_revoked_credentials(tmp_path: Path
         assert (await ask(rig, "GET", "/api/v1/login", {"cookie": rig.cookie})).status == 401, "no CSRF token"
         rig.passwords.add("ann", b"new")
         before = snapshot(tmp_path)
-        routes = [route for route in rig.app._app.routes if isinstance(route, Route) and route.path not in OPEN]
+        routes = [route for route in rig.all_routes() if isinstance(route, Route) and route.path not in OPEN]
         assert len(routes) > 60
         for route in routes:
             for method, headers in itertools.product(route.methods, ({}, bearer(revoked), bearer(outdated), session)):

@@ -222,3 +222,18 @@ async def test_oldest_idle_connection_is_closed_at_the_per_address_limit(
         assert not other[0].at_eof() and not idle[2][0].at_eof()
         for _, writer in (other, *idle):
             writer.close()
+
+
+async def test_time_that_the_gateway_needs_to_load_does_not_end_a_connection(tmp_path, monkeypatch):
+    monkeypatch.setattr(serving, "HEAD_S", 0.2)
+
+    async def slow(request):
+        with connections.without_deadline(request.scope):
+            await asyncio.sleep(2 * connections.REQUEST_HEADS * serving.HEAD_S)
+        return PlainTextResponse("loaded")
+
+    page = Page(free_port())
+    app = Starlette(routes=[*APP.routes, Route("/slow", slow)])
+    async with Running(settings(tmp_path, f"http.listen=127.0.0.1:{page.port}"), app):
+        await answer(page)
+        assert (await asyncio.to_thread(page.get, "/slow")).text == "loaded"

@@ -32,7 +32,7 @@ async def test_viewer_gets_its_pages_and_nothing_else(tmp_path):
     async with Rig(tmp_path, config="") as rig:
         assert await log_in(rig) == 303
         token = await rig.token(**FAR)
-        for route in rig.app._app.routes:
+        for route in rig.all_routes():
             if isinstance(route, Route) and route.path not in OPEN and not route.path.startswith("/api/"):
                 if "POST" in route.methods:
                     assert (await rig.post(route.path, token, **FAR)).status == 403, route.path
