@@ -9,7 +9,6 @@ import tempfile
 import zipfile
 from pathlib import Path
 
-from tests.compat.release import RELEASES, adapt_inputs
 from tests.support.process.harness import REPO, gateway_root
 
 INSTALLED = "installed"
@@ -72,8 +71,6 @@ def compile_commit(commit: str, target: Path) -> None:
             raise BuildError(f"{commit[:8]} does not compile:\n{(built.stdout + built.stderr)[-2000:]}")
         with zipfile.ZipFile(next(Path(name).glob("*.whl"))) as wheel:
             wheel.extractall(unpacked)
-        if commit in RELEASES.values():
-            adapt_inputs(unpacked)
         shutil.move(unpacked, target)
 
 

@@ -5,6 +5,7 @@ An archive has ``facts.json`` and these folders. Its passwords, tokens and keys 
 - ``queues``: a killed gateway with the batch of ``scenario.py``, and its backup
 - ``card``: a flashed appliance
 - ``outputs``: a killed gateway with a history, ties and a backlog, its backup, and a dump of its PostgreSQL database
+- ``plant``: likewise, with the hints, sets of tags, gaps, names and line of ``plant.py``
 - ``full``: a gateway whose retained and delayed messages exceed today's shares of the quota
 """
 
@@ -17,7 +18,7 @@ import tempfile
 from pathlib import Path
 
 from gateway.common.util.times import utc_ms
-from tests.compat import aged, card, rows
+from tests.compat import aged, card, plant, rows
 from tests.compat.release import SOCKETS, Gateway, configure, extract, since
 from tests.compat.scenario import DELAY_S, fill, put, session, subscribe_and_leave
 from tests.compat.value_kinds import DEVICE_MS
@@ -27,6 +28,7 @@ from tests.support.process.waiting import wait_for
 ARCHIVES = Path(__file__).with_name("frozen")
 PLACE = Path("/tmp/forebay-frozen")  # settings and backups store absolute paths, which must not be of your machine
 WITH_OUTPUTS = since("0.5.0")
+WITH_PLANT = since("0.10.0")
 USERS_VIEW = "CREATE VIEW levels AS SELECT time, value FROM forebay_values WHERE source = 'plant/unit'"
 METER, NEW_METER = "plant/meters/SN1", "plant/meters/SN2"
 LARGE = [bytes([number]) * 30_000 for number in range(95)]
@@ -46,19 +48,39 @@ def freeze_outputs(released, version):
         with Gateway(released, folder) as gateway:
             rows.publish_each_kind(gateway)
             gateway.stop()
-        lines = rows.as_lines(rows.stored(influx, postgres))
+        lines = rows.as_lines(rows.stored(influx, postgres, version))
         assert lines == rows.pinned(version), "\n".join([f"the release needs rows-{version}.txt with:", *lines])
         postgres.query(USERS_VIEW)
-        postgres.tool("pg_dump", "--inserts", "--no-sync", "-f", "dump.sql", "plant")
-        shutil.copy(postgres.folder / "dump.sql", folder)
+        dump(postgres, folder)
         with rows.outage(influx, postgres), Gateway(released, folder) as gateway:
             send_backlog(gateway, version)
             gateway.cli("backup backup.tar --history -c forebay.toml")
         copy = shutil.copytree(folder, released / "copy", ignore=SOCKETS)
         with Gateway(released, copy) as gateway:  # it shows what the backlog must become
             rows.wait_until_stored(gateway)
-        stored = rows.stored(influx, postgres)
+        stored = rows.stored(influx, postgres, version)
     return {"rows": stored, "device_ms": DEVICE_MS, "urls": [influx.url(), postgres.url()]}
+
+
+def freeze_plant(released):
+    with Postgres() as postgres:
+        folder = plant.declare(released, PLACE / "plant", postgres)
+        with Gateway(released, folder) as gateway:
+            plant.begin(gateway, postgres)
+            gateway.stop()
+        dump(postgres, folder)
+        gaps = plant.gaps(postgres)
+        with rows.outage(postgres), Gateway(released, folder) as gateway:
+            plant.send(gateway, plant.IN_BACKLOG)
+            gateway.cli("backup backup.tar --history -c forebay.toml")
+        with Gateway(released, shutil.copytree(folder, released / "plant", ignore=SOCKETS)) as gateway:
+            rows.wait_until_stored(gateway, [plant.OUTPUT])
+        return {"plant": {"rows": plant.stored(postgres), "gaps": gaps, "url": postgres.url()}}
+
+
+def dump(postgres, folder):
+    postgres.tool("pg_dump", "--inserts", "--no-sync", "-f", "dump.sql", "plant")
+    shutil.copy(postgres.folder / "dump.sql", folder)
 
 
 def send_backlog(gateway, version):
@@ -100,6 +122,8 @@ def freeze(version):
         cleanup.callback(shutil.rmtree, PLACE)
         card.flash(released, PLACE / "card", utc_ms())
         facts = freeze_outputs(released, version) if version in WITH_OUTPUTS else {}
+        if version in WITH_PLANT:
+            facts |= freeze_plant(released)
         if version == "0.1.0":  # it did not divide the quota into shares
             (PLACE / "full").mkdir()
             for name, counts in FULL.items():

@@ -6,7 +6,7 @@ import re
 import zlib
 from pathlib import Path
 
-from tests.compat.release import RELEASES, Gateway, configure, since
+from tests.compat.release import LATEST, RELEASES, Gateway, configure, since
 from tests.compat.scenario import put
 from tests.compat.value_kinds import DEVICE_MS, MESSAGES, PINNED_MS
 from tests.support.peers.databases import PASSWORD, USER, WAIT_S
@@ -64,8 +64,11 @@ def resend_everything(gateway):
     wait_until_stored(gateway)
 
 
-def stored(influx, postgres):
-    """Return all points and rows, with the time split into the millisecond and the tie."""
+def stored(influx, postgres, version=LATEST):
+    """Return all points and rows, with the time split into the millisecond and the tie.
+
+    What is known to have changed since the release ``version`` is taken back.
+    """
     rows = []
     _, answer = influx.request("/query", db="plant", epoch="ns", q="SELECT * FROM /_values$/ GROUP BY *")
     for series in json.loads(answer)["results"][0].get("series", ()):
@@ -76,15 +79,19 @@ def stored(influx, postgres):
             rows.append({"measurement": series["name"], "tags": tags, **point})
     for row, time_ms in postgres.query("SELECT to_json(v), extract(epoch FROM time) * 1000 FROM forebay_values v"):
         rows.append({"source": row["source"], "name": row["name"], **row, "time": int(time_ms)})
+    rows = [{name: value for name, value in row.items() if value is not None} for row in rows]
+    return sorted(rows if version in since("0.10.0") else _with_good_nulls_and_no_ends(rows), key=repr)
+
+
+def _with_good_nulls_and_no_ends(rows):
     for row in rows:
         if (row.get("source") or row["tags"]["topic"], row.get("quality")) == ("plant/null", 0):
             row["quality"] = 192  # a null is now bad, but must keep its key
-    filled = ({name: value for name, value in row.items() if value is not None} for row in rows)
-    return sorted((row for row in filled if not _is_end_of_series(row)), key=repr)
+    return [row for row in rows if not _is_end_of_series(row)]
 
 
 def _is_end_of_series(row):
-    """The node's death now adds a null row to each series, after its last dated message."""
+    """The node's death adds a null row to each series, after its last dated message."""
     is_null = row.get("quality") == 0 and not any(name.startswith("value") for name in row)
     return is_null and (row.get("source") or row["tags"]["topic"]).startswith("uns/") and row["time"] > DEVICE_MS + 104
 
@@ -96,6 +103,8 @@ def as_lines(rows):
         columns = {name: _shortened(value) for name, value in row.items()}
         after_ms = row["time"] - DEVICE_MS
         columns["time"] = PINNED_MS + after_ms if 0 <= after_ms < 1000 else "arrival"
+        if _is_end_of_series(row):
+            columns["time"] = "death"
         lines.append(re.sub(RANDOM_GATEWAY_NAME, "forebay-random", json.dumps(columns)))
     return sorted(lines)
 

@@ -138,6 +138,15 @@ source replace meter --topic plant/meter/SN2
 undo --yes
 source list
 """
+# These follow a message of the login hub on the press's topic.
+ADMITTING = """
+GET /sources/refused
+source allow hub
+GET /users/machines?name=press
+uplink admit line-4 --topic plant/# --no-tls --host 127.0.0.1
+status
+uplink dismiss line-4
+"""
 # The gateway is stopped for these, because a real peer cannot follow the virtual clock.
 WITH_REAL_PEERS = """
 uplink add second mqtt://127.0.0.1:{broker} --out plant/#
@@ -193,6 +202,7 @@ class Script(contextlib.ExitStack):
         """Replace what differs in each run."""
         text = re.sub(r"(127\.0\.0\.1:|port )\d+", r"\1PORT", text.replace(str(self.folder), "FOLDER"))
         text = re.sub(r'"files/\d+-', '"files/N-', text)  # a backup numbers its files
+        text = re.sub(r"FOREBAY_PASSWORD=\S+", "FOREBAY_PASSWORD=SECRET", text)
         return re.sub(r"forebay-(\w+-test-)?[0-9a-f]{6,}", "forebay-ID", text)
 
     def connect(self, client_id, clean=True, **login):
@@ -249,6 +259,10 @@ def play(folder, start_ms):
             script.run("changes", CHANGING)
             script.run("changed", READING)
             script.run("machines", CHANGING_MACHINES)
+            script.run("rights", "user add hub --password-file password")
+            script.connect("hub", username="hub", password=PASSWORD.encode()).publish("plant/press/force", b"1", 1)
+            time.sleep(SENDS_EVERY_S)
+            script.run("rights", ADMITTING)
         with Mosquitto(folder / "central") as broker, Libmodbus(folder / "plc") as plc:
             script.places |= {"broker": broker.port, "plc": plc.address}
             script.run("stopped", WITH_REAL_PEERS, is_virtual=False)

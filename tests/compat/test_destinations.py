@@ -1,7 +1,8 @@
-"""Each kind of destination of the latest release keeps its series and its form of payloads on a round trip.
+"""Each kind of destination keeps its series and its form of payloads on a round trip.
 
 Every kind exists twice: as the release's command adds it, and written by hand with as few keys as it takes. What the
-release delivers in the first turn is the measure for the other turns.
+release delivers in the first turn is the measure for the other turns. That release is the latest one, or an older one
+in which an absent key meant another shape.
 """
 
 import contextlib
@@ -153,7 +154,13 @@ def take_until(client, batch, lines):
     client.disconnect()
 
 
-def test_every_kind_of_destination_goes_on_as_before(released, influxdb, postgresql, tmp_path):
+@pytest.mark.parametrize(
+    ("begins_with", "kind_by_hand"), [("released", "v"), ("before_steps", "r")], ids=["latest", "older"]
+)
+def test_every_kind_of_destination_goes_on_as_before(
+    released, begins_with, kind_by_hand, request, influxdb, postgresql, tmp_path
+):
+    first = request.getfixturevalue(begins_with)
     program, missing = telegraf.binary()
     require(missing=missing)
     folder, port, received = configure(tmp_path / "site"), free_port(), defaultdict(set)
@@ -167,14 +174,14 @@ def test_every_kind_of_destination_goes_on_as_before(released, influxdb, postgre
         contextlib.closing(Peer(TcpHost(remote), "")) as cloud,
         contextlib.ExitStack() as outage,
     ):
-        passwords = declare(Gateway(released, folder, port=port), influxdb, postgresql, remote.port)
+        passwords = declare(Gateway(first, folder, port=port), influxdb, postgresql, remote.port)
         collectors = [*COLLECTORS, *(f"hand-{name}" for name in COLLECTORS)]
         for name in UPLINKS:
             subscriber = cloud.connect_raw(name, **PERSISTENT)
             subscriber.subscribe(f"{name}/#", qos=1)
             subscriber.disconnect()
 
-        for turn, gateway in enumerate(round_trip(released, folder, port=port)):
+        for turn, gateway in enumerate(round_trip(released, folder, first=first, port=port)):
             outage.close()
             live = 2 * turn
             for name in collectors if turn == 0 else ():
@@ -192,7 +199,7 @@ def test_every_kind_of_destination_goes_on_as_before(released, influxdb, postgre
 
             if turn == 0:
                 tables = shape_of_tables(postgresql)
-                assert {("added", "v"), ("forebay_values", "r")} <= set(tables)
+                assert {("added", "v"), ("forebay_values", kind_by_hand)} <= set(tables)
             assert shape_of_tables(postgresql) == tables
             stored = in_databases(influxdb, postgresql)
             assert {name: len(lines) for name, lines in stored.items()} == {

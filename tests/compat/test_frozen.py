@@ -14,9 +14,10 @@ from gateway.appliance.provisioning.network import Network, Wifi
 from gateway.common.auth.certificates import read_chain
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.policy import Access
+from gateway.common.settings.known_links import known_links, link_file
 from gateway.common.util.times import utc_ms
-from tests.compat import card, rows
-from tests.compat.freeze import ARCHIVES, FULL, LARGE, METER, PLACE, WITH_OUTPUTS
+from tests.compat import card, plant, rows
+from tests.compat.freeze import ARCHIVES, FULL, LARGE, METER, PLACE, WITH_OUTPUTS, WITH_PLANT
 from tests.compat.release import RELEASES, Gateway
 from tests.compat.scenario import COUNT, assert_receives, put, resume, verify
 from tests.support.process.harness import free_port, gateway_root, running_first
@@ -45,8 +46,7 @@ class Thawed:
 
     def __init__(self, version, top):
         with tarfile.open(ARCHIVES / f"{version}.tar.xz") as archive:
-            archive.extraction_filter = getattr(tarfile, "fully_trusted_filter", None)
-            archive.extractall(top)
+            archive.extractall(top, filter="fully_trusted")
         self.top, self.facts = top, json.loads((top / "facts.json").read_text())
         self.now_ms = self.facts["frozen_ms"] + DOWNTIME_MS
         self.process = {"env": running_first(top, f"OFFSET_MS = {self.now_ms - utc_ms()}{AFTER_A_REBOOT}")}
@@ -54,13 +54,13 @@ class Thawed:
     def gateway(self, name):
         return Gateway(gateway_root(), self.top / name, **self.process)
 
-    def folder(self, name, source="folder", urls=()):
-        """Return a gateway's folder, as it was killed or as its backup restores it. ``urls`` replace its databases."""
+    def folder(self, name, source="folder", urls=None):
+        """Return a gateway's folder, as it was killed or as its backup restores it. ``urls`` maps its databases."""
         folder = self.top / name
         if source == "backup":
             self._restore(name)
         text = re.sub(r"mqtt://127.0.0.1:\d+", f"mqtt://127.0.0.1:{free_port()}", (folder / "forebay.toml").read_text())
-        for old, new in zip(self.facts.get("urls", ()), urls, strict=False):
+        for old, new in (urls or {}).items():
             text = text.replace(old, new)
         (folder / "forebay.toml").write_text(text)
         return folder
@@ -136,23 +136,22 @@ def test_card_is_not_applied_again_and_an_edit_keeps_the_rest(thawed, version):
 @pytest.mark.parametrize("version", WITH_OUTPUTS)
 def test_outputs_go_on_and_the_history_gives_the_same_rows(thawed, version, source, influxdb, postgresql):
     delivered, device_ms = thawed.facts["rows"], thawed.facts["device_ms"]
-    folder = thawed.folder("outputs", source, urls=(influxdb.url(), postgresql.url()))
-    shutil.copy(folder / "dump.sql", postgresql.folder)
-    postgresql.tool("psql", "-v", "ON_ERROR_STOP=1", "-f", "dump.sql", "plant")
+    urls = dict(zip(thawed.facts["urls"], (influxdb.url(), postgresql.url()), strict=True))
+    load_dump(thawed.folder("outputs", source, urls), postgresql)
 
     with thawed.gateway("outputs") as gateway:
         rows.wait_until_stored(gateway)
         of_meter = [row for row in delivered if "tags" in row and row["tags"]["topic"] == METER]
         assert len(of_meter) >= 3
         in_dump_or_backlog = [row for row in delivered if "tags" not in row or row in of_meter]
-        stored = rows.stored(influxdb, postgresql)  # the output may have begun to repair the empty InfluxDB
+        stored = rows.stored(influxdb, postgresql, version)  # the output may have begun to repair the empty InfluxDB
         assert [row for row in stored if row in in_dump_or_backlog or row not in delivered] == in_dump_or_backlog
 
         rows.resend_everything(gateway)
-        assert rows.stored(influxdb, postgresql) == delivered, "a resend fills InfluxDB, and doubles no row"
+        assert rows.stored(influxdb, postgresql, version) == delivered, "a resend fills InfluxDB, and doubles no row"
         postgresql.query("DELETE FROM forebay_values")
         rows.resend_everything(gateway)
-        assert rows.stored(influxdb, postgresql) == delivered
+        assert rows.stored(influxdb, postgresql, version) == delivered
 
         states = "SELECT value FROM forebay_values WHERE source = 'plant/stopped_clock' ORDER BY value"
         before = postgresql.query(states)
@@ -162,6 +161,44 @@ def test_outputs_go_on_and_the_history_gives_the_same_rows(thawed, version, sour
         rows.wait_until_stored(gateway)
         assert postgresql.query(states) == [*before, (3,), (4,)], "a stopped clock counts on"
         assert_users_sql_works(postgresql)
+
+
+@each_source
+@pytest.mark.parametrize("version", WITH_PLANT)
+def test_hints_sets_gaps_names_and_a_line_go_on(thawed, source, postgresql):
+    frozen = thawed.facts["plant"]
+    folder = thawed.folder("plant", source, {frozen["url"]: postgresql.url()})
+    load_dump(folder, postgresql)
+    if source == "folder":  # a backup does not note how an output has connected
+        (link,) = known_links(link_file(folder / "data", plant.OUTPUT)).values()
+        assert link.method
+    settings = folder / "forebay.toml"
+    settings.write_text(settings.read_text().replace(plant.NAME, "renamed"))  # the output keeps the name that it took
+
+    with thawed.gateway("plant") as gateway:
+        rows.wait_until_stored(gateway, [plant.OUTPUT])
+        assert plant.stored(postgresql) == frozen["rows"]
+        sets = plant.count_sets(postgresql)
+        plant.send(gateway, plant.AFTER_THAW)
+        rows.wait_until_stored(gateway, [plant.OUTPUT])
+        delivered = plant.stored(postgresql)
+        added = [row for row in delivered if row not in frozen["rows"]]
+        assert {(row["gateway"], row["name"], row["quality"]) for row in added} == plant.SERIES
+        assert plant.count_sets(postgresql) == sets + 1
+
+        is_written = f"SELECT bool_or(as_of >= to_timestamp({thawed.now_ms // 1000})) FROM forebay_values_writers"
+        wait_for(lambda: postgresql.query(is_written) == [(True,)], "the output has written its facts", rows.WAIT_S)
+        assert [gap for gap in plant.gaps(postgresql) if gap in frozen["gaps"]] == frozen["gaps"]
+
+        postgresql.query("DELETE FROM forebay_values")
+        gateway.cli(f"resend {plant.OUTPUT} --since 400d -c forebay.toml", codes=(0, 1))
+        rows.wait_until_stored(gateway, [plant.OUTPUT])
+        assert plant.stored(postgresql) == delivered
+
+
+def load_dump(folder, postgresql):
+    shutil.copy(folder / "dump.sql", postgresql.folder)
+    postgresql.tool("psql", "-v", "ON_ERROR_STOP=1", "-f", "dump.sql", "plant")
 
 
 def assert_users_sql_works(postgresql):

@@ -1,4 +1,4 @@
-"""The rows of lines with the previous release, and of the series that a central gateway had under that release."""
+"""The rows of lines with the latest release, and of the series that a central gateway had before lines had names."""
 
 import json
 import time
@@ -49,7 +49,7 @@ def wait_for_rows(postgres, table, expected):
     wait_for(lambda: rows() == sorted(expected), lambda: f"{rows()}", WAIT_S)
 
 
-def test_earlier_lines_with_equal_topics_and_nodes_do_not_collide(released, tmp_path, shared_databases):
+def test_released_lines_with_equal_topics_and_nodes_do_not_collide(released, tmp_path, shared_databases):
     postgres, second = shared_databases.as_new(Postgres), time.time_ns() // 10**9
     with (
         Gateway(gateway_root(), empty_folder(tmp_path / "central")) as central,
@@ -70,13 +70,13 @@ def test_earlier_lines_with_equal_topics_and_nodes_do_not_collide(released, tmp_
         central.stop()
 
 
-def test_series_keep_their_gateway_until_two_lines_collide_in_them(released, tmp_path, shared_databases):
+def test_series_keep_their_gateway_until_two_lines_collide_in_them(before_steps, released, tmp_path, shared_databases):
     postgres, folder = shared_databases.as_new(Postgres), empty_folder(tmp_path / "central")
     with (
         Gateway(released, empty_folder(tmp_path / "1")) as first,
         Gateway(gateway_root(), empty_folder(tmp_path / "2")) as other,
     ):
-        with Gateway(released, folder) as central:
+        with Gateway(before_steps, folder) as central:
             add_output(central, postgres)
             for name, line in zip(NAMES, (first, other), strict=True):
                 admit(central, line, name, "--set heartbeat=0 --set subscriber_wait=off")

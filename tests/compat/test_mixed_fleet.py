@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from tests.compat.release import Gateway, configure
+from gateway import __version__
+from tests.compat.release import LATEST, Gateway, configure
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.harness import gateway_root
@@ -44,10 +45,10 @@ def test_line_delivers_while_its_central_gateway_is_updated_and_rolled_back(rele
 
         with Gateway(gateway_root(), folder, port=port) as central:
             assert_delivers(line, central, b"2")
-            if is_line_updated:
-                wait_for(lambda: json.loads(central.cli("status --json"))["lines"][0]["summary"])
+            wait_for(lambda: json.loads(central.cli("status --json"))["lines"][0]["summary"])
             (row,) = json.loads(central.cli("status --json"))["lines"]
-            assert (row["name"], row["state"], bool(row["summary"])) == (NAME, "connected", is_line_updated)
+            assert (row["name"], row["state"]) == (NAME, "connected")
+            assert row["summary"]["version"] == (__version__ if is_line_updated else LATEST)
             central.stop()
 
         with Gateway(released, folder, port=port) as central:

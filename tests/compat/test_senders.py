@@ -1,4 +1,4 @@
-"""A plant of the latest release loses no value and no client at its update, nor at the rollback.
+"""A plant from before machines owned their topics loses no value and no client at its update, nor at a rollback.
 
 It has logins without a role, a hub, a shared login, an anonymous sensor and dashboard, and a PostgreSQL without TLS.
 """
@@ -63,10 +63,10 @@ def publish(gateway, turn):
         put(connect(gateway, login, login), "spBv1.0/g/NBIRTH/n", birth)
 
 
-def test_every_sender_goes_on(released, postgresql, tmp_path):
+def test_every_sender_goes_on(before_steps, released, postgresql, tmp_path):
     folder, port = configure(tmp_path / "site"), free_port()
-    declare(Gateway(released, folder, port=port), postgresql)
-    for turn, gateway in enumerate(round_trip(released, folder, OnNetwork, port=port)):
+    declare(Gateway(before_steps, folder, port=port), postgresql)
+    for turn, gateway in enumerate(round_trip(released, folder, OnNetwork, first=before_steps, port=port)):
         reader = connect(gateway, "scada", "scada")
         reader.subscribe("plant/hall/oven/t", qos=1)
         dashboard = gateway.connect("dashboard", **PERSISTENT)

@@ -56,5 +56,5 @@ def test_a_rollback_and_a_second_update_store_each_value_once(released, postgres
 
     psql = [postgresql.program.with_name("psql"), "-h", postgresql.folder, "-p", str(postgresql.port), "-U", "admin"]
     done = subprocess.run([*psql, "plant", "-f", folder / "old.sql"], capture_output=True, text=True, check=False)
-    assert "cannot change name of input parameter" in done.stderr
+    assert "ERROR" not in done.stderr, done.stderr
     assert len(postgresql.rows()) == 6 * len(sent), "the release's SQL for an administrator hides no cell"
