@@ -157,7 +157,7 @@ def test_collector_has_its_name_in_the_text_and_its_client_id_in_json(forebay: F
 
 def test_each_duration_reaches_its_own_check(monkeypatch):
     checks = mock.create_autospec(whole_report)
-    monkeypatch.setattr("gateway.manage.doctor.report.whole_report", checks)
+    monkeypatch.setattr("gateway.manage.operations.broker.whole_report", checks)
     with mock.patch("gateway.cli.common.command.Invocation.call", side_effect=typer.Exit) as call:
         Scripted({}).run("doctor --outage 2h --unacked 45 --keep-alive 3m")
     operation, *limits = call.call_args.args

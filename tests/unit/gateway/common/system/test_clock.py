@@ -119,7 +119,7 @@ def test_timesyncd_marker_is_used_if_adjtimex_fails(tmp_path: Path, monkeypatch:
             ctypes.set_errno(errno.EPERM)
             return -1
 
-    monkeypatch.setattr("gateway.common.system.process.LIBC", Refusing())
+    monkeypatch.setattr(clock, "LIBC", Refusing())
     monkeypatch.setattr(clock, "SYNCHRONISED", tmp_path / "synchronized")
     assert not clock.ntp_synchronised()
     (tmp_path / "synchronized").touch()

@@ -26,7 +26,7 @@ def test_full_folder_still_takes_a_replacement_and_a_file_in_use_stays(tmp_path,
 
 
 def test_certificate_of_a_renamed_source_is_that_of_its_login(tmp_path, monkeypatch):
-    monkeypatch.setattr("gateway.manage.machines.source_lookup.renamed_to", lambda *_: {"login": "scale"})
+    monkeypatch.setattr(certificates, "renamed_to", lambda *_: {"login": "scale"})
     gateway = prepared(tmp_path)
     certificates.create_ca.function(gateway)
     certificates.issue.function(gateway, "edge", server=True)

@@ -54,7 +54,7 @@ async def chat(monkeypatch):
     chat = Chat()
     monkeypatch.setattr(module._Channel, "pause", chat.pause)
     monkeypatch.setattr(module, "in_thread", create_autospec(module.in_thread, side_effect=lambda work: work()))
-    monkeypatch.setattr("gateway.broker.services.alarms.webhook.call", chat.post)
+    monkeypatch.setattr("gateway.broker.services.alarms.channels.call", chat.post)
     chat.channels.configure(Settings(alarms_slack_url="http://127.0.0.1/hook"))
     await asyncio.sleep(0)
     yield chat
@@ -121,7 +121,7 @@ async def test_only_a_deferred_recipient_gets_a_mail_again(chat, monkeypatch):
 
 async def test_the_heartbeat_is_sent_each_minute_and_carries_no_alarms(chat, monkeypatch):
     get, url = Mock(return_value=""), "http://127.0.0.1/beat"
-    monkeypatch.setattr("gateway.broker.services.alarms.webhook.call", get)
+    monkeypatch.setattr("gateway.broker.services.alarms.channels.call", get)
     for _ in range(2):
         chat.channels.configure(Settings(alarms_heartbeat_url=url))
         await chat.proceed("news")
@@ -139,7 +139,7 @@ async def test_a_chat_that_fails_keeps_its_news_and_delays_no_other(chat, monkey
         return ""
 
     slack, teams = "http://127.0.0.1/slack", "http://127.0.0.1/teams"
-    monkeypatch.setattr("gateway.broker.services.alarms.webhook.call", post)
+    monkeypatch.setattr("gateway.broker.services.alarms.channels.call", post)
     chat.channels.configure(Settings(alarms_slack_url=slack, alarms_teams_url=teams))
     await chat.proceed("news")
     await chat.proceed()
@@ -175,7 +175,7 @@ async def test_a_message_whose_content_is_refused_gives_way_to_a_plain_one_and_b
     def post(url, body, ca):
         return "HTTP status 400: invalid_payload" if b"poison" in body else chat.post(url, body, ca)
 
-    monkeypatch.setattr("gateway.broker.services.alarms.webhook.call", post)
+    monkeypatch.setattr("gateway.broker.services.alarms.channels.call", post)
     for text in ("poison", None, "later", None):
         await chat.proceed(*filter(None, [text]))
     assert "refused a message about 1 changes" in chat.sent[0] and "later" in chat.sent[1]

@@ -1,11 +1,13 @@
 """Creating the configured engine, and the errors if that fails."""
 
+import importlib.util
 import sys
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
+from gateway.broker.services.engine import factory
 from gateway.broker.services.engine.base.credentials import Files
 from gateway.broker.services.engine.base.protocol import EngineRefused
 from gateway.broker.services.engine.factory import identity, make
@@ -41,8 +43,10 @@ def test_missing_package_error_gives_the_pip_install_command(
     for name in [name for name in sys.modules if name.startswith(f"gateway.broker.services.engine.{engine}")]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, package, None)
+    unused = importlib.util.module_from_spec(factory.__spec__)  # a copy whose lazy imports are not resolved yet
+    factory.__spec__.loader.exec_module(unused)
     with pytest.raises(EngineRefused, match=rf'pip install "forebay\[{engine}\]"'):
-        make(settings(tmp_path, engine=engine), lambda: None)
+        unused.make(settings(tmp_path, engine=engine), lambda: None)
 
 
 def test_error_names_the_folder_if_the_identity_file_cannot_be_written(tmp_path: Path) -> None:

@@ -234,6 +234,6 @@ def test_alpn_of_a_preset_is_only_a_default_for_mqtt_on_port_443(monkeypatch, sc
 
 async def test_unreachable_proxy_without_a_port_or_a_login_is_no_refusal(monkeypatch):
     proxy = Mock(**{"return_value.connect.side_effect": TimeoutError})
-    monkeypatch.setattr("python_socks.async_.asyncio.Proxy", proxy)
+    monkeypatch.setattr(connect, "Proxy", proxy)
     error = await failure("mqtt://127.0.0.1:1", proxy="http://127.0.0.1")
     assert (error.step, error.refused, proxy.call_args.args[1:]) == ("proxy", False, ("127.0.0.1", 80, None, None))
