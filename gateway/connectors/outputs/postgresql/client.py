@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple, final
 
 import psycopg
+from psycopg.sql import SQL
 
 from gateway.common.base.line_protocol import GOOD_QUALITY, METRIC_TAG, NUMBER, TOPIC_TAG
 from gateway.common.errors import reraised
@@ -185,7 +186,7 @@ class PostgreSql:
 
     def _lock_creation(self) -> None:
         """Other gateways may be creating the tables too."""
-        self._session.run(("SELECT pg_advisory_xact_lock(hashtext(%s))", [self._names.values]))
+        self._session.run(t"SELECT pg_advisory_xact_lock(hashtext({self._names.values}))")
 
     def _create(self) -> None:
         """Call it in a transaction."""
@@ -233,7 +234,7 @@ class PostgreSql:
             "make its view writable": (schema.upgrade_view(names), None),
         }
         if keep:
-            chores["delete old rows"] = (f"SELECT {names.expire}(%s)", [timedelta(seconds=keep)])
+            chores["delete old rows"] = t"SELECT {SQL(names.expire):q}({timedelta(seconds=keep)})"
         failures = []
         for what, statement in chores.items():
             try:
@@ -250,13 +251,14 @@ class PostgreSql:
         """
         if not (months := self._count_months(rows_by_day)):
             return
-        statement = f"""\
-SELECT {self._names.add_month}(month) FROM unnest(%s::timestamptz[], %s::bigint[]) AS given (month, written)
-WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' OR written >= {schema.CROWDED_ROWS}
-    AND (SELECT count(*) FROM pg_inherits WHERE inhparent = %s::regclass) < {schema.PARTITIONS_MAX}"""
         counts = [self._rows_by_month[month] for month in months]
+        statement = t"""\
+SELECT {SQL(self._names.add_month):q}(month)
+FROM unnest({months}::timestamptz[], {counts}::bigint[]) AS given (month, written)
+WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' OR written >= {schema.CROWDED_ROWS:l}
+    AND (SELECT count(*) FROM pg_inherits WHERE inhparent = {self._names.data}::regclass) < {schema.PARTITIONS_MAX:l}"""
         try:
-            self._session.run(SHORT_LOCK_WAIT, (statement, [months, counts, self._names.data]))
+            self._session.run(SHORT_LOCK_WAIT, statement)
         except psycopg.Error as error:
             if not error.sqlstate:  # otherwise the shared partition takes the rows
                 raise
@@ -470,10 +472,10 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
                     self._session.run_script(schema.create_progress(self._names))
             elif not catalogue.may_use_progress:
                 return found._replace(no_mark_reason=self._why_no_mark())
-            query = f"""\
-SELECT slot, number, log_offset, (extract(epoch FROM complete_until) * 1000)::bigint FROM {self._names.progress}
-WHERE writer = %s AND (slot = 0 OR number >= %s::bigint)"""
-            stored = self._session.run((query, [writer, min(receipts, default=None)]))
+            query = t"""\
+SELECT slot, number, log_offset, (extract(epoch FROM complete_until) * 1000)::bigint FROM {SQL(self._names.progress):q}
+WHERE writer = {writer} AND (slot = 0 OR number >= {min(receipts, default=None)}::bigint)"""
+            stored = self._session.run(query)
         mark = None
         stored_receipts = set()
         for slot, number, offset, utc in stored:
@@ -496,15 +498,15 @@ WHERE writer = %s AND (slot = 0 OR number >= %s::bigint)"""
 
     def write_mark(self, writer: str, mark: Mark) -> None:
         """Only the server that was inspected gets the mark. A pooler can hide a failover to one that lacks rows."""
-        statement = f"""\
-INSERT INTO {self._names.progress} (writer, slot, number, log_offset, complete_until) SELECT %s, 0, %s, %s, %s
-WHERE extract(epoch FROM pg_postmaster_start_time())::text = %s
+        statement = t"""\
+INSERT INTO {SQL(self._names.progress):q} (writer, slot, number, log_offset, complete_until)
+SELECT {writer}, 0, {mark.number}, {mark.offset}, {_moment(mark.utc)}
+WHERE extract(epoch FROM pg_postmaster_start_time())::text = {self._inspected_server}
 ON CONFLICT (writer, slot) DO UPDATE
 SET (number, log_offset, complete_until) = (excluded.number, excluded.log_offset, excluded.complete_until)
 RETURNING true"""
-        parameters = [writer, mark.number, mark.offset, _moment(mark.utc), self._inspected_server]
         with self._connected():
-            if not self._session.run((statement, parameters)):
+            if not self._session.run(statement):
                 raise UnavailableError("the server was restarted or replaced")
 
 

@@ -6,6 +6,7 @@ import socket
 import ssl
 import threading
 from collections.abc import Iterator, Mapping, Sequence
+from string.templatelib import Template
 from typing import Any, Final, final
 
 import psycopg
@@ -32,7 +33,7 @@ SELECT set_config('statement_timeout', %s, true), set_config('jit', 'off', true)
        CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END"""
 
 type Connection = psycopg.Connection[tuple[Any, ...]]
-type Statement = tuple[str, Sequence[object] | Mapping[str, object] | None]
+type Statement = Template | tuple[str, Sequence[object] | Mapping[str, object] | None]
 SHORT_LOCK_WAIT: Final[Statement] = ("SELECT set_config('lock_timeout', '500ms', true)", None)
 
 
@@ -113,7 +114,7 @@ class Session:
         assert connection is not None
         with connection.pipeline():
             connection.execute(_SETTINGS, [str(self._row.timeout), str(int(self._row.timeout * LOCK_WAIT_SHARE))])
-            cursors = [connection.execute(text.encode(), parameters) for text, parameters in statements]
+            cursors = [_execute(connection, statement) for statement in statements]
         return [cursor.fetchall() if cursor.description else [] for cursor in cursors]
 
     def run_script(self, script: str) -> None:
@@ -135,6 +136,14 @@ class Session:
 
     def reason_of(self, error: psycopg.Error) -> str:
         return printable_reason(error.diag.message_primary or str(error), self._row)
+
+
+def _execute(connection: Connection, statement: Statement) -> psycopg.Cursor[tuple[Any, ...]]:
+    """In a template, ``{value}`` is sent as a parameter, and ``{text:q}`` becomes part of the statement."""
+    if isinstance(statement, Template):
+        return connection.execute(statement)
+    text, parameters = statement
+    return connection.execute(text.encode(), parameters)
 
 
 def _is_from_server(error: psycopg.Error) -> bool:

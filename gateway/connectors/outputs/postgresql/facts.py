@@ -3,13 +3,15 @@
 import contextlib
 import json
 from collections.abc import Iterator, Sequence
+from string.templatelib import Template
 from typing import Final, final
 
 import psycopg
+from psycopg.sql import SQL
 
 from gateway.common.status.facts import Complete, Gap, Sweep
 from gateway.connectors.outputs.database import FactBatch, FactsRefusedError, NamedSource
-from gateway.connectors.outputs.postgresql.connection import SHORT_LOCK_WAIT, Session, Statement
+from gateway.connectors.outputs.postgresql.connection import SHORT_LOCK_WAIT, Session
 from gateway.connectors.outputs.postgresql.fact_schema import add_facts
 from gateway.connectors.outputs.postgresql.names import Names
 from gateway.connectors.outputs.postgresql.rows import NUL_SYMBOL
@@ -27,8 +29,10 @@ _GAP_COLUMNS: Final = (
 )
 
 
-def _time(utc_ms: str) -> str:
-    return f"timestamptz 'epoch' + {utc_ms}::bigint * interval '1 millisecond'"
+def _time(utc_ms: int | Template | None) -> Template:
+    """Make a time of a number, or of the column that a template names."""
+    number = utc_ms if isinstance(utc_ms, Template) else t"{utc_ms}"
+    return t"timestamptz 'epoch' + {number:q}::bigint * interval '1 millisecond'"
 
 
 def _json(rows: Sequence[Gap] | Sequence[NamedSource]) -> str:
@@ -48,6 +52,7 @@ class FactTables:
 
     def __init__(self, session: Session, names: Names, gateway: str, advice: str) -> None:
         self._session, self._names, self._gateway, self._advice = session, names, gateway, advice
+        self._machines, self._gaps, self._writers = SQL(names.machines), SQL(names.gaps), SQL(names.writers)
 
     @contextlib.contextmanager
     def _refusals(self) -> Iterator[None]:
@@ -67,7 +72,7 @@ class FactTables:
                 return False
             [(has_all, may_create, may_write)] = found
             if not has_all and may_create:
-                lock = ("SELECT pg_advisory_xact_lock(hashtext(%s))", [self._names.values])
+                lock = t"SELECT pg_advisory_xact_lock(hashtext({self._names.values}))"
                 self._session.run(SHORT_LOCK_WAIT, lock, (add_facts(self._names), None))
             elif not (has_all and may_write):
                 raise FactsRefusedError(f"the user may not create or write their tables; {self._advice}")
@@ -75,81 +80,84 @@ class FactTables:
 
     def sources(self, gateway: str, is_partitioned: bool) -> list[str]:
         """A single table has no list of its tags, so only the sources that have had a machine are known."""
-        table = self._names.tags if is_partitioned else self._names.machines
-        query = f"SELECT DISTINCT source FROM {table} WHERE gateway = %s"
+        table = SQL(self._names.tags) if is_partitioned else self._machines
+        query = t"SELECT DISTINCT source FROM {table:q} WHERE gateway = {gateway or self._gateway}"
         with self._refusals():
-            return [source for (source,) in self._session.run(SHORT_LOCK_WAIT, (query, [gateway or self._gateway]))]
+            return [source for (source,) in self._session.run(SHORT_LOCK_WAIT, query)]
 
     def has(self, last: Complete) -> bool:
-        query = f"SELECT true FROM {self._names.writers} WHERE gateway = %s AND writer = %s AND as_of = {_time('%s')}"
+        query = t"""\
+SELECT true FROM {self._writers:q}
+WHERE gateway = {self._gateway} AND writer = {last.writer} AND as_of = {_time(last.as_of):q}"""
         with self._refusals():
-            return bool(self._session.run(SHORT_LOCK_WAIT, (query, [self._gateway, last.writer, last.as_of])))
+            return bool(self._session.run(SHORT_LOCK_WAIT, query))
 
     def write(self, batch: FactBatch) -> None:
         # Another gateway's facts may be resent after newer ones. The own are the latest, whatever the clock says.
-        common = {"gateway": batch.gateway or self._gateway, "is_own": not batch.gateway}
-        statements: list[Statement] = []
+        gateway, is_own = batch.gateway or self._gateway, not batch.gateway
+        statements: list[Template] = []
         if batch.sources:
-            statements.append((self._name_sources(), common | {"rows": _json(batch.sources)}))
+            statements.append(self._name_sources(batch.sources, gateway))
         if batch.gaps:
-            statements.append((self._add_gaps(), common | {"rows": _json(batch.gaps)}))
+            statements.append(self._add_gaps(batch.gaps, gateway, is_own))
         if batch.sweep is not None:
-            statements.append(self._sweep(batch.sweep, common))
+            statements.append(self._sweep(batch.sweep, gateway, is_own))
         if batch.complete is not None:
-            statements.append((self._complete(), common | batch.complete._asdict()))
+            statements.append(self._complete(batch.complete, gateway, is_own))
         with self._refusals():
             self._session.run(SHORT_LOCK_WAIT, *statements)
 
-    def _name_sources(self) -> str:
-        return f"""\
-INSERT INTO {self._names.machines} AS stored (gateway, source, machine, label, machine_group)
-SELECT %(gateway)s, source, machine, label, nullif("group", '')
-FROM json_to_recordset(%(rows)s::json) AS given (source text, machine text, label text, "group" text)
+    def _name_sources(self, sources: Sequence[NamedSource], gateway: str) -> Template:
+        return t"""\
+INSERT INTO {self._machines:q} AS stored (gateway, source, machine, label, machine_group)
+SELECT {gateway}, source, machine, label, nullif("group", '')
+FROM json_to_recordset({_json(sources)}::json) AS given (source text, machine text, label text, "group" text)
 ON CONFLICT (source, gateway) DO UPDATE
 SET (machine, label, machine_group) = (excluded.machine, excluded.label, excluded.machine_group)
 WHERE (stored.machine, stored.label, stored.machine_group)
     IS DISTINCT FROM (excluded.machine, excluded.label, excluded.machine_group)"""
 
-    def _add_gaps(self) -> str:
-        excluded = ", ".join(f"excluded.{column}" for column in _GAP_COLUMNS.split(", "))
-        return f"""\
-INSERT INTO {self._names.gaps} AS stored (gateway, writer, since, id, {_GAP_COLUMNS})
-SELECT %(gateway)s, writer, {_time("since")}, id, kind, nullif(machine, ''), topic, {_time("until")}, cause, messages,
-    is_filled, is_planned, ends_with_birth, source_pattern, {_time("as_of")}
-FROM json_to_recordset(%(rows)s::json) AS given (writer text, as_of bigint, id bigint, kind text, machine text,
+    def _add_gaps(self, gaps: Sequence[Gap], gateway: str, is_own: bool) -> Template:
+        columns = SQL(_GAP_COLUMNS)
+        excluded = SQL(", ".join(f"excluded.{column}" for column in _GAP_COLUMNS.split(", ")))
+        since, until, as_of = _time(t"since"), _time(t"until"), _time(t"as_of")
+        return t"""\
+INSERT INTO {self._gaps:q} AS stored (gateway, writer, since, id, {columns:q})
+SELECT {gateway}, writer, {since:q}, id, kind, nullif(machine, ''), topic, {until:q}, cause, messages,
+    is_filled, is_planned, ends_with_birth, source_pattern, {as_of:q}
+FROM json_to_recordset({_json(gaps)}::json) AS given (writer text, as_of bigint, id bigint, kind text, machine text,
     topic text, source_pattern text, since bigint, until bigint, cause text, messages bigint, is_filled boolean,
     is_planned boolean, ends_with_birth boolean)
 WHERE ('' ~ source_pattern) IS NOT NULL -- a wrong pattern would make each query fail
-ON CONFLICT (gateway, writer, since, id) DO UPDATE SET ({_GAP_COLUMNS}) = ({excluded})
-WHERE %(is_own)s OR stored.as_of NOT BETWEEN excluded.as_of AND now()"""
+ON CONFLICT (gateway, writer, since, id) DO UPDATE SET ({columns:q}) = ({excluded:q})
+WHERE {is_own} OR stored.as_of NOT BETWEEN excluded.as_of AND now()"""
 
-    def _sweep(self, sweep: Sweep, common: dict[str, object]) -> Statement:
+    def _sweep(self, sweep: Sweep, gateway: str, is_own: bool) -> Template:
         """A gap that lasts but was not told again has been ended by a gateway that no longer has its records."""
-        as_of = _time("%(as_of)s")
-        statement = f"""\
+        as_of, records_from = _time(sweep.as_of), _time(sweep.records_from)
+        return t"""\
 WITH ended AS (
-    UPDATE {self._names.gaps} SET until = {_time("%(records_from)s")} - interval '1 millisecond'
-    WHERE gateway = %(gateway)s AND writer = %(writer)s AND until IS NULL AND as_of < {_time("%(records_from)s")}
+    UPDATE {self._gaps:q} SET until = {records_from:q} - interval '1 millisecond'
+    WHERE gateway = {gateway} AND writer = {sweep.writer} AND until IS NULL AND as_of < {records_from:q}
 )
-DELETE FROM {self._names.gaps} WHERE gateway = %(gateway)s AND writer = %(writer)s
-    AND coalesce(until, 'infinity') >= {_time("%(since)s")}
-    AND (until IS NOT NULL OR as_of >= {_time("%(records_from)s")})
-    AND (as_of < {as_of} OR %(is_own)s AND as_of > {as_of})"""
-        return statement, common | sweep._asdict()
+DELETE FROM {self._gaps:q} WHERE gateway = {gateway} AND writer = {sweep.writer}
+    AND coalesce(until, 'infinity') >= {_time(sweep.since):q}
+    AND (until IS NOT NULL OR as_of >= {records_from:q})
+    AND (as_of < {as_of:q} OR {is_own} AND as_of > {as_of:q})"""
 
-    def _complete(self) -> str:
+    def _complete(self, complete: Complete, gateway: str, is_own: bool) -> Template:
         """The gaps of a writer that was removed or renamed stay, but no longer last."""
-        return f"""\
+        return t"""\
 WITH gone AS (
-    DELETE FROM {self._names.writers}
-    WHERE gateway = %(gateway)s AND writer <> ALL (string_to_array(%(writers)s, E'\\n')) RETURNING writer, as_of
+    DELETE FROM {self._writers:q}
+    WHERE gateway = {gateway} AND writer <> ALL (string_to_array({complete.writers}, E'\\n')) RETURNING writer, as_of
 ), ended AS (
-    UPDATE {self._names.gaps} AS gap SET until = greatest(gone.as_of, since) FROM gone
-    WHERE gateway = %(gateway)s AND gap.writer = gone.writer AND until IS NULL
+    UPDATE {self._gaps:q} AS gap SET until = greatest(gone.as_of, since) FROM gone
+    WHERE gateway = {gateway} AND gap.writer = gone.writer AND until IS NULL
 )
-INSERT INTO {self._names.writers} AS stored (gateway, writer, complete_until, as_of)
-VALUES (%(gateway)s, %(writer)s, {_time("nullif(%(until)s::bigint, 0)")}, {_time("%(as_of)s")})
+INSERT INTO {self._writers:q} AS stored (gateway, writer, complete_until, as_of)
+VALUES ({gateway}, {complete.writer}, {_time(complete.until or None):q}, {_time(complete.as_of):q})
 ON CONFLICT (gateway, writer) DO UPDATE
 SET (complete_until, as_of)
     = (coalesce(excluded.complete_until, stored.complete_until), excluded.as_of)
-WHERE %(is_own)s OR stored.as_of NOT BETWEEN excluded.as_of AND now()"""
+WHERE {is_own} OR stored.as_of NOT BETWEEN excluded.as_of AND now()"""

@@ -3,9 +3,11 @@
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Collection
+from itertools import batched
 from typing import Final, final
 
 import psycopg
+from psycopg.sql import SQL
 
 from gateway.connectors.outputs.new_sources import NewSources
 from gateway.connectors.outputs.postgresql import set_schema
@@ -52,24 +54,24 @@ class Sets:
 
     def look_up(self, series: Collection[bytes]) -> None:
         ids = {tags: int(id_of(self._gateway, tags)) for tags in series}
-        query = f"""\
-WITH found AS (SELECT id, unit, set_id, place FROM {self._names.tags} WHERE id = ANY (%s::bigint[]))
+        given, table = array_of([b"%d" % id for id in ids.values()]), SQL(self._names.tags)
+        query = t"""\
+WITH found AS (SELECT id, unit, set_id, place FROM {table:q} WHERE id = ANY ({given}::bigint[]))
 SELECT id, unit, set_id, place, coalesce(size, 0) FROM found LEFT JOIN (
-    SELECT coalesce(set_id, id) AS set_id, count(*) AS size FROM {self._names.tags}
+    SELECT coalesce(set_id, id) AS set_id, count(*) AS size FROM {table:q}
     WHERE coalesce(set_id, id) = ANY (ARRAY(SELECT DISTINCT set_id FROM found)) GROUP BY 1
 ) AS sizes USING (set_id)"""
-        given = array_of([b"%d" % id for id in ids.values()])
-        stored = {row[0]: StoredTag(*row) for row in self._session.run((query, [given]))}
+        stored = {row[0]: StoredTag(*row) for row in self._session.run(query)}
         self._book.learn((tags, stored.get(id) or StoredTag(id)) for tags, id in ids.items())
 
     def _make(self, new_sets: list[list[bytes]], points: list[bytes], narrow: Statements) -> None:
         """If the server refuses, the tags keep their narrow rows until the next process tries again."""
-        make = f"SELECT {self._names.make_set}(ids::bigint[], {MOVED_ROWS_MAX}) FROM unnest(%s::text[]) AS ids"
+        make = t"{SQL(self._names.make_set):q}(ids::bigint[], {MOVED_ROWS_MAX:l})"
         given = [array_of([id_of(self._gateway, series) for series in tags]) for tags in new_sets]
         try:
             self._session.run(SHORT_LOCK_WAIT, (narrow.add_tags(), Rows(points, self._gateway).tag_arrays()))
-            for start in range(0, len(given), SETS_AT_ONCE):
-                self._session.run((make, [given[start : start + SETS_AT_ONCE]]))
+            for some in batched(given, SETS_AT_ONCE, strict=False):
+                self._session.run(t"SELECT {make:q} FROM unnest({list(some)}::text[]) AS ids")
         except ValueError:
             return  # the write refuses that point
         except psycopg.Error as error:
@@ -155,7 +157,7 @@ BEGIN
     PERFORM set_config('forebay.failures', failures::text, true);
 END $$"""
         [(failures,)] = self._session.run(
-            ("SELECT set_config('forebay.rows', %s, true) IS NULL", [b",".join(encoded).decode()]),
+            t"SELECT set_config('forebay.rows', {b','.join(encoded).decode()}, true) IS NULL",
             (block, None),
             ("SELECT current_setting('forebay.failures')::boolean[]", None),
         )

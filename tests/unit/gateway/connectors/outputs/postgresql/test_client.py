@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import psycopg
 import pytest
+from psycopg import sql
 
 from gateway.common.settings.groups.output import Outputs
 from gateway.connectors.outputs.database import RefusedValuesError, UnavailableError
@@ -26,7 +27,8 @@ class Server:
         return [self.run(*statements)]
 
     def run(self, *statements):
-        text, parameters = statements[-1]
+        last = statements[-1]
+        text, parameters = last if isinstance(last, tuple) else (sql.as_string(last), None)
         if "to_regclass" in text:
             return [self.catalogue]
         if "array_agg" in text:
