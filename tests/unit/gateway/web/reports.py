@@ -196,6 +196,7 @@ def judged(**gateway: Any) -> dict[str, Any]:
         "host_id": "",
         "uplinks": [],
         "timestamped": [],
+        "paced": [],
     }
     completeness = {"rows": [], "now": 1_700_000_000_000, "queues": []}
     return {

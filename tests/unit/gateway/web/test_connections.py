@@ -31,5 +31,6 @@ def test_at_the_limit_the_oldest_stranger_of_the_busiest_address_goes_and_never_
 def test_only_the_request_of_a_user_may_outlast_the_deadlines(is_trusted, is_answering, periods, action):
     protocol = Mock()
     protocol._connection.is_trusted, protocol.cycle.response_complete = is_trusted, not is_answering
+    protocol._connection.is_kept_waiting = False
     connections.Protocol._expire(protocol, periods)
     assert [name for name, _, _ in protocol.mock_calls] == action
