@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import final
 
+from tests.support.peers import toolchains
 from tests.support.process.waiting import wait_for
 
 HERE = Path(__file__).resolve().parent
@@ -59,10 +60,10 @@ def install_npm(package: str) -> str:
 
 
 def _install_npm(package: str) -> str:
+    if why := toolchains.missing("node", "npm"):
+        return why
     if (NODE / "node_modules" / package).is_dir():
         return ""
-    if not shutil.which("node") or not shutil.which("npm"):
-        return "node and npm are not installed"
     line = ["npm", "--prefix", str(NODE), "install", "--no-audit", "--no-fund", "--no-package-lock", "--silent"]
     try:
         done = subprocess.run(line, capture_output=True, text=True, check=False, timeout=150)

@@ -19,7 +19,7 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
-from tests.support.peers import maven
+from tests.support.peers import maven, toolchains
 from tests.tck import broker, edge, extension, host
 from tests.tck.kit import HERE, Kit, Result
 
@@ -103,8 +103,8 @@ def main() -> int:
         print(f"skipped {broken}: in {jar.name}, that test works only for the TCK's own broker", flush=True)
     if not runs:
         parser.error("no test matches")
-    if missing := [name for name in ("java", "javap", "mvn", "unshare") if shutil.which(name) is None]:
-        parser.error(f"not installed: {', '.join(missing)}")
+    if why := toolchains.missing("java", "javap", "mvn", "unshare"):
+        parser.error(why)
     out.mkdir(parents=True, exist_ok=True)
     (out / JAR).write_bytes(jar.content)
     environment = os.environ | {"HIVEMQ_JARS": maven.classpath(HERE / "pom.xml", out / "maven")}

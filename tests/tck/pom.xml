@@ -2,9 +2,13 @@
 <!-- Names the broker that the TCK runs in. Nothing is built from it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>forebay.tests</groupId>
+  <parent>
+    <groupId>forebay.tests</groupId>
+    <artifactId>peers</artifactId>
+    <version>1</version>
+    <relativePath>../support/peers/pom.xml</relativePath>
+  </parent>
   <artifactId>tck</artifactId>
-  <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
     <dependency>

@@ -2,20 +2,20 @@
 
 import functools
 import itertools
-import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Protocol, final
 
+from tests.support.peers import toolchains
 from tests.support.peers.cache import CACHE
 from tests.support.peers.go import go
 from tests.support.peers.kafka import missing as no_kafka
 from tests.support.peers.kafka import shared as kafka
 from tests.support.process.harness import Server, free_port
 
-NATS_VERSION: Final = "v2.12.15"
+NATS_VERSION: Final = "v2.15.4"
 APPLICATIONS: Final = "app-*=application,sink=application"
 KINDS: Final = ("sqlite", "nats", "kafka")
 _NUMBERS: Final = itertools.count(1)
@@ -27,8 +27,8 @@ def nats_binary(version: str = NATS_VERSION) -> tuple[str, str]:
     there = CACHE / "nats" / version / "nats-server"
     if there.exists():
         return str(there), ""
-    if shutil.which("go") is None:
-        return "", "no nats-server: Go is needed to build one"
+    if why := toolchains.missing("go"):
+        return "", f"nats-server cannot be built: {why}"
     module = f"github.com/nats-io/nats-server/v2@{version}"
     try:
         there.parent.mkdir(parents=True, exist_ok=True)

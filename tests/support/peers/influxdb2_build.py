@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from tests.support.peers import toolchains
 from tests.support.peers.cache import CACHE
 from tests.support.peers.go import TIMEOUT_S, UNOPTIMISED, go
 
@@ -27,13 +28,14 @@ def build() -> str:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if PROGRAM.exists():
             return ""
+        if why := toolchains.missing("go", "cargo", "cc", "pkg-config"):
+            return f"InfluxDB 2 cannot be built: {why}"
         try:
             source = _download(tempfile.gettempdir(), f"github.com/influxdata/influxdb/v2@{VERSION}")
             _build_libflux(_download(source, "github.com/influxdata/flux") / "libflux")
             _build_server(source)
         except (OSError, subprocess.SubprocessError) as error:
-            details = getattr(error, "stderr", "") or error
-            return f"InfluxDB 2 cannot be built; it needs Go, cargo, gcc and pkg-config: {details}"
+            return f"InfluxDB 2 cannot be built: {getattr(error, 'stderr', '') or error}"
         shutil.rmtree(FOLDER / "rust")
     return ""
 

@@ -2,9 +2,10 @@
 
 import fcntl
 import os
-import shutil
 import subprocess
 from pathlib import Path
+
+from tests.support.peers import toolchains
 
 # With these options, a JVM starts in less than half the CPU time, and runs slower.
 QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote")
@@ -29,12 +30,13 @@ def classpath(pom: Path, cache: Path) -> str:
             return found
         file = cache / "classpath"
         fresh = file.with_suffix(".new")
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"
+        goals = ["enforcer:enforce", "dependency:build-classpath"]
         subprocess.run(
-            ["mvn", "-q", "-B", "-f", str(pom), goal, f"-Dmdep.outputFile={fresh}"],
+            ["mvn", "-q", "-B", "-f", str(pom), *goals, f"-Dmdep.outputFile={fresh}"],
             env={"MAVEN_OPTS": " ".join(QUICK_START), **os.environ},
             check=True,
             capture_output=True,
+            text=True,
             timeout=600,
         )
         fresh.replace(file)
@@ -43,11 +45,10 @@ def classpath(pom: Path, cache: Path) -> str:
 
 def missing(pom: Path, cache: Path, product: str) -> str:
     """Return why the jars cannot be run here, or "" if they can."""
-    for program in ("java", "mvn"):
-        if shutil.which(program) is None and not (program == "mvn" and known(pom, cache)):
-            return f"{program} is not installed"
+    if why := toolchains.missing("java") if known(pom, cache) else toolchains.missing("java", "mvn"):
+        return why
     try:
         classpath(pom, cache)
     except (OSError, subprocess.SubprocessError) as e:
-        return f"Maven could not get the jars of {product}: {e}"
+        return f"Maven could not get the jars of {product}: {getattr(e, 'stdout', '') or e}"
     return ""

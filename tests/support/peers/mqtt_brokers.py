@@ -11,7 +11,7 @@ from tests.support.peers.required import require
 from tests.support.process.harness import Mosquitto, Server
 
 HIVEMQ = Path(__file__).with_name("hivemq")
-AEDES = "aedes@1.2.0"
+AEDES = "aedes@1.2.0"  # it lacks MQTT 5, unlike version 2, and so tests the fallback to 3.1.1
 
 
 class HiveMq(Server):

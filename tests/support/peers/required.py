@@ -9,15 +9,19 @@ import shutil
 
 import pytest
 
+from tests.support.peers import toolchains
+
 MISSING = "a required peer is missing"
 
 
 def require(*programs, missing=""):
-    """End the test if one of the programs is not installed, or if ``missing`` says why another peer cannot run."""
+    """End the test if one of the programs is absent or too old, or if ``missing`` says why another peer cannot run."""
     __tracebackhide__ = True
     path = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
     for program in programs:
-        if shutil.which(program, path=path) is None:
+        if program == "cc" or program in toolchains.OLDEST:
+            missing = toolchains.missing(program) or missing
+        elif shutil.which(program, path=path) is None:
             missing = f"{program} is not installed"
     if not missing:
         return

@@ -5,13 +5,12 @@ import fcntl
 import functools
 import json
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 from typing import Final, NamedTuple, Self, final
 
-from tests.support.peers import maven
+from tests.support.peers import maven, toolchains
 from tests.support.process.harness import REPO
 
 SOURCES: Final = REPO / "tests/system/tahu"
@@ -21,8 +20,7 @@ CACHE: Final = REPO / "build/tahu"
 @functools.cache
 def missing() -> str:
     """Return why Tahu cannot be run here, or "" if it can."""
-    why = maven.missing(SOURCES / "pom.xml", CACHE, "Eclipse Tahu")
-    return why or ("" if shutil.which("javac") else "javac is not installed")
+    return toolchains.missing("javac") or maven.missing(SOURCES / "pom.xml", CACHE, "Eclipse Tahu")
 
 
 @functools.cache
@@ -32,8 +30,8 @@ def classpath() -> str:
     sources, stamp = sorted(SOURCES.glob("*.java")), CACHE / "compiled"
     with (CACHE / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not stamp.exists() or stamp.stat().st_mtime < max(source.stat().st_mtime for source in sources):
-            subprocess.run(["javac", "-cp", jars, "-d", classes, *sources], check=True)
+        if not stamp.exists() or stamp.stat().st_mtime < max(source.stat().st_mtime for source in SOURCES.iterdir()):
+            subprocess.run([*toolchains.JAVAC, "-cp", jars, "-d", classes, *sources], check=True)
             stamp.touch()
     return f"{classes}{os.pathsep}{jars}"
 

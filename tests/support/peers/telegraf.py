@@ -2,17 +2,17 @@
 
 import functools
 import json
-import shutil
 import subprocess
 import sys
 import tempfile
 import zlib
 from typing import Final
 
+from tests.support.peers import toolchains
 from tests.support.peers.cache import CACHE
 from tests.support.peers.go import UNOPTIMISED, go
 
-MODULE: Final = "github.com/influxdata/telegraf@v1.38.2"
+MODULE: Final = "github.com/influxdata/telegraf@v1.41.0"
 PLUGINS: Final = (
     "inputs.mqtt_consumer,outputs.file,outputs.influxdb,outputs.influxdb_v2,parsers.influx,parsers.value,"
     "parsers.json,processors.parser,processors.starlark,serializers.influx,serializers.json"
@@ -35,8 +35,8 @@ def _built(plugins: str, options: tuple[str, ...]) -> tuple[str, str]:
     there = CACHE / "telegraf" / f"{MODULE.rpartition('@')[2]}-{zlib.crc32(plugins.encode()):08x}" / "telegraf"
     if there.exists():
         return str(there), ""
-    if shutil.which("go") is None:
-        return "", "no Telegraf: Go is needed to build one"
+    if why := toolchains.missing("go"):
+        return "", f"Telegraf cannot be built: {why}"
     try:
         source = json.loads(go(tempfile.gettempdir(), "mod", "download", "-json", MODULE))["Dir"]
         there.parent.mkdir(parents=True, exist_ok=True)

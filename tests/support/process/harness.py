@@ -15,7 +15,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Self, final
 
+from tests.support.peers import toolchains
 from tests.support.process.fork_server import is_forked
+lazy from tests.support.peers.required import require  # imports pytest, which most child processes do not need
 
 START_TIMEOUT_S = 120.0
 FAKETIME_LIBRARIES = (
@@ -305,8 +307,6 @@ class Mosquitto(Server):
         self.settings = dict(settings or {})
 
     def command(self) -> list[str]:
-        from tests.support.peers.required import require  # imports pytest, which most child processes do not need
-
         require("mosquitto")
         self.data_dir.mkdir(parents=True, exist_ok=True)
         lines: dict[str, object] = {
@@ -331,9 +331,11 @@ def mosquitto_version() -> str:
 
 
 def build_c(source: Path, output: Path, *flags: str) -> Path:
-    """Compile one C file of the tests (requires cc)."""
+    """Compile one C file of the tests."""
+    if why := toolchains.missing("cc"):
+        require(missing=why)
     made = subprocess.run(
-        ["cc", "-std=gnu23", "-O2", "-Wall", "-Wextra", "-o", str(output), str(source), *flags],
+        ["cc", toolchains.C_STANDARD, "-O2", "-Wall", "-Wextra", "-o", str(output), str(source), *flags],
         capture_output=True,
         text=True,
         check=False,

@@ -1,14 +1,14 @@
 import java.util.Date;
 import java.util.List;
 import org.eclipse.tahu.host.HostApplication;
-import org.eclipse.tahu.host.api.HostApplicationEventHandler;
+import org.eclipse.tahu.host.api.MultiHostApplicationEventHandler;
 import org.eclipse.tahu.message.SparkplugBPayloadDecoder;
 import org.eclipse.tahu.message.model.*;
 import org.eclipse.tahu.mqtt.MqttServerName;
 import org.eclipse.tahu.util.TopicUtil;
 
 /** Tahu's host application. Arguments: PORT HOST_ID. Command: "write TOPIC METRIC INTEGER". */
-public final class HostDriver implements HostApplicationEventHandler {
+public final class HostDriver implements MultiHostApplicationEventHandler {
     public static void main(String[] args) throws Exception {
         Driver.quietLog();
         var brokers = Driver.broker(args[0], args[1], null);
@@ -28,23 +28,27 @@ public final class HostDriver implements HostApplicationEventHandler {
         });
     }
 
-    public void onBirthMetric(SparkplugDescriptor source, Metric metric) { Driver.report("birth", source, metric); }
-    public void onDataMetric(SparkplugDescriptor source, Metric metric) { Driver.report("data", source, metric); }
-    public void onNodeBirthComplete(EdgeNodeDescriptor node) { Driver.report("online", node); }
-    public void onNodeDeathComplete(EdgeNodeDescriptor node) { Driver.report("offline", node); }
-    public void onConnect() { Driver.report("connected", ""); }
+    public void onBirthMetric(MqttServerName server, SparkplugDescriptor source, Metric metric) {
+        Driver.report("birth", source, metric);
+    }
+    public void onDataMetric(MqttServerName server, SparkplugDescriptor source, Metric metric) {
+        Driver.report("data", source, metric);
+    }
+    public void onNodeBirthComplete(MqttServerName server, EdgeNodeDescriptor node) { Driver.report("online", node); }
+    public void onNodeDeathComplete(MqttServerName server, EdgeNodeDescriptor node) { Driver.report("offline", node); }
+    public void onConnect(MqttServerName server) { Driver.report("connected", ""); }
 
-    public void onDisconnect() { }
-    public void onMessage(SparkplugDescriptor source, Message message) { }
-    public void onStale(SparkplugDescriptor source, Metric metric) { }
-    public void onNodeBirthArrived(EdgeNodeDescriptor node, Message message) { }
-    public void onNodeDataArrived(EdgeNodeDescriptor node, Message message) { }
-    public void onNodeDataComplete(EdgeNodeDescriptor node) { }
-    public void onNodeDeath(EdgeNodeDescriptor node, Message message) { }
-    public void onDeviceBirthArrived(DeviceDescriptor device, Message message) { }
-    public void onDeviceBirthComplete(DeviceDescriptor device) { }
-    public void onDeviceDataArrived(DeviceDescriptor device, Message message) { }
-    public void onDeviceDataComplete(DeviceDescriptor device) { }
-    public void onDeviceDeath(DeviceDescriptor device, Message message) { }
-    public void onDeviceDeathComplete(DeviceDescriptor device) { }
+    public void onDisconnect(MqttServerName server) { }
+    public void onMessage(MqttServerName server, SparkplugDescriptor source, Message message) { }
+    public void onStale(MqttServerName server, SparkplugDescriptor source, Metric metric) { }
+    public void onNodeBirthArrived(MqttServerName server, EdgeNodeDescriptor node, Message message) { }
+    public void onNodeDataArrived(MqttServerName server, EdgeNodeDescriptor node, Message message) { }
+    public void onNodeDataComplete(MqttServerName server, EdgeNodeDescriptor node) { }
+    public void onNodeDeath(MqttServerName server, EdgeNodeDescriptor node, Message message) { }
+    public void onDeviceBirthArrived(MqttServerName server, DeviceDescriptor device, Message message) { }
+    public void onDeviceBirthComplete(MqttServerName server, DeviceDescriptor device) { }
+    public void onDeviceDataArrived(MqttServerName server, DeviceDescriptor device, Message message) { }
+    public void onDeviceDataComplete(MqttServerName server, DeviceDescriptor device) { }
+    public void onDeviceDeath(MqttServerName server, DeviceDescriptor device, Message message) { }
+    public void onDeviceDeathComplete(MqttServerName server, DeviceDescriptor device) { }
 }

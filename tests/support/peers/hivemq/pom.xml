@@ -1,13 +1,17 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>forebay.tests</groupId>
+  <parent>
+    <groupId>forebay.tests</groupId>
+    <artifactId>peers</artifactId>
+    <version>1</version>
+    <relativePath>../pom.xml</relativePath>
+  </parent>
   <artifactId>hivemq</artifactId>
-  <version>1</version>
   <dependencies>
     <dependency>
       <groupId>com.hivemq</groupId>
       <artifactId>hivemq-community-edition-embedded</artifactId>
-      <version>2025.4</version>
+      <version>2026.5</version>
     </dependency>
   </dependencies>
 </project>

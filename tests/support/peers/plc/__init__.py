@@ -15,7 +15,6 @@ clock_ahead_ms     the error of the server's own clock (only open62541)
 
 import hashlib
 import json
-import shutil
 import signal
 import socket
 import ssl
@@ -26,6 +25,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from tests.support.peers import toolchains
 from tests.support.peers.plc import programs
 from tests.support.process.harness import REPO, START_TIMEOUT_S, Server, build_c
 from tests.support.process.waiting import wait_for
@@ -79,7 +79,8 @@ class NodeOpcua(Plc):
 
     @staticmethod
     def missing():
-        return "" if shutil.which("node") and (NODE_MODULES / "node-opcua").exists() else "node-opcua is not installed"
+        is_installed = (NODE_MODULES / "node-opcua").exists()
+        return toolchains.missing("node") or ("" if is_installed else "node-opcua is not installed")
 
     def command(self):
         plan = self.plan | {"port": self.port, "folder": str(self.data_dir)}
@@ -159,7 +160,8 @@ class Libmodbus(Plc):
 
     @staticmethod
     def missing():
-        return "" if Path("/usr/include/modbus/modbus.h").exists() else "libmodbus-dev is not installed"
+        is_installed = Path("/usr/include/modbus/modbus.h").exists()
+        return toolchains.missing("cc") or ("" if is_installed else "libmodbus-dev is not installed")
 
     def command(self):
         program = self.data_dir / "server"

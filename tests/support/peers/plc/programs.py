@@ -11,13 +11,13 @@ import zlib
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support.peers import maven
+from tests.support.peers import maven, toolchains
 from tests.support.peers.cache import CACHE
 from tests.support.peers.go import UNOPTIMISED, go
 from tests.support.process.harness import REPO
 
 HERE = Path(__file__).parent
-GOPCUA = "github.com/gopcua/opcua@v0.8.0"
+GOPCUA = "github.com/gopcua/opcua@v0.9.7"
 MILO_POM, MILO_CACHE = HERE / "milo/pom.xml", REPO / "build/milo"
 
 
@@ -30,8 +30,8 @@ def _run(folder, *words):
     return subprocess.run(words, cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
-def _built(name, sources, build):
-    """Return a cached file or folder. ``build(work)`` makes it as ``work / "result"``."""
+def _built(name, sources, build, *tools):
+    """Return a cached file or folder. ``build(work)`` makes it as ``work / "result"``, with these programs."""
     version = zlib.crc32(b"".join(source.read_bytes() for source in sources))
     target = CACHE / "plc" / f"{name}-{version:08x}"
     try:
@@ -39,6 +39,8 @@ def _built(name, sources, build):
         with (target.parent / f"{name}.lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)  # several processes test at once
             if not target.exists():
+                if why := toolchains.missing(*tools):
+                    return Program("", f"{name} cannot be built: {why}")
                 with tempfile.TemporaryDirectory(dir=target.parent) as work:
                     build(Path(work))
                     Path(work, "result").rename(target)
@@ -59,7 +61,7 @@ def gopcua():
         go(work, "get", GOPCUA)
         go(work, "build", *UNOPTIMISED, "-mod=mod", "-o", "result")
 
-    return _built("gopcua", [source], build)
+    return _built(f"gopcua-{GOPCUA.rpartition('@')[2]}", [source], build, "go")
 
 
 @functools.cache
@@ -68,7 +70,8 @@ def milo():
     if why := maven.missing(MILO_POM, MILO_CACHE, "Eclipse Milo"):
         return Program("", why)
     jars, source = maven.classpath(MILO_POM, MILO_CACHE), HERE / "milo/MiloServer.java"
-    classes = _built("milo", [MILO_POM, source], lambda work: _run(work, "javac", "-cp", jars, "-d", "result", source))
+    compiling = [*toolchains.JAVAC, "-cp", jars, "-d", "result", source]
+    classes = _built("milo", [MILO_POM, source], lambda work: _run(work, *compiling), "javac")
     return classes._replace(path=f"{classes.path}{os.pathsep}{jars}")
 
 
@@ -89,8 +92,9 @@ def open62541():
         _run(work, "cmake", "--build", "objects", "--parallel", "2")
         _run(work, "cmake", "--install", "objects", "--prefix", work / "result")
 
-    library = _built("libopen62541", [manifest], build_library)
+    library = _built("libopen62541", [manifest], build_library, "cargo", "cmake", "cc")
     if library.missing:
         return library
     flags = [f"-I{library.path}/include", f"-L{library.path}/lib", "-lopen62541", "-lm"]
-    return _built("open62541", [manifest, source], lambda work: _run(work, "cc", "-o", "result", source, *flags))
+    compiling = ["cc", toolchains.C_STANDARD, "-o", "result", source, *flags]
+    return _built("open62541", [manifest, source], lambda work: _run(work, *compiling), "cc")

@@ -7,21 +7,18 @@ import java.nio.file.*;
 import java.security.*;
 import java.security.cert.X509Certificate;
 import java.util.*;
-import java.util.function.BiConsumer;
 import org.eclipse.milo.opcua.sdk.core.Reference;
-import org.eclipse.milo.opcua.sdk.server.OpcUaServer;
-import org.eclipse.milo.opcua.sdk.server.api.*;
-import org.eclipse.milo.opcua.sdk.server.api.config.*;
+import org.eclipse.milo.opcua.sdk.server.*;
+import org.eclipse.milo.opcua.sdk.server.items.*;
 import org.eclipse.milo.opcua.sdk.server.nodes.*;
-import org.eclipse.milo.opcua.stack.core.Identifiers;
+import org.eclipse.milo.opcua.stack.core.NodeIds;
 import org.eclipse.milo.opcua.stack.core.security.*;
 import org.eclipse.milo.opcua.stack.core.types.builtin.*;
 import org.eclipse.milo.opcua.stack.core.types.builtin.unsigned.UInteger;
 import org.eclipse.milo.opcua.stack.core.types.enumerated.MessageSecurityMode;
 import org.eclipse.milo.opcua.stack.core.types.structured.ReadValueId;
 import org.eclipse.milo.opcua.stack.core.util.SelfSignedCertificateBuilder;
-import org.eclipse.milo.opcua.stack.server.EndpointConfiguration;
-import org.eclipse.milo.opcua.stack.server.security.ServerCertificateValidator;
+import org.eclipse.milo.opcua.stack.transport.server.tcp.*;
 
 public class MiloServer {
     static final String URI = "urn:forebay:test:milo";
@@ -44,12 +41,12 @@ public class MiloServer {
             getLifecycleManager().addStartupTask(() -> {
                 getNodeManager().addNode(folder);
                 folder.addReference(
-                    new Reference(folder.getNodeId(), Identifiers.Organizes, Identifiers.ObjectsFolder.expanded(), false));
+                    new Reference(folder.getNodeId(), NodeIds.Organizes, NodeIds.ObjectsFolder.expanded(), false));
                 for (int index = 0; index < number("count", 0); index++) {
                     String name = "v" + index;
-                    var node = new UaVariableNode(
-                        getNodeContext(), newNodeId(name), newQualifiedName(name), LocalizedText.english(name));
-                    node.setDataType(Identifiers.Double);
+                    var node = new UaVariableNode.UaVariableNodeBuilder(getNodeContext())
+                        .setNodeId(newNodeId(name)).setBrowseName(newQualifiedName(name))
+                        .setDisplayName(LocalizedText.english(name)).setDataType(NodeIds.Double).build();
                     getNodeManager().addNode(node);
                     folder.addOrganizes(node);
                     nodes.put(node.getNodeId(), node);
@@ -73,8 +70,8 @@ public class MiloServer {
         }
 
         @Override
-        public void onCreateDataItem(ReadValueId id, Double sampling, UInteger queue, BiConsumer<Double, UInteger> revise) {
-            revise.accept(sampling, uint(Math.min(queue.longValue(), number("queue", Long.MAX_VALUE))));
+        public RevisedDataItemParameters onCreateDataItem(ReadValueId id, Double sampling, UInteger queue) {
+            return new RevisedDataItemParameters(sampling, uint(Math.min(queue.longValue(), number("queue", Long.MAX_VALUE))));
         }
 
         @Override
@@ -93,12 +90,6 @@ public class MiloServer {
 
         @Override
         public void onMonitoringModeChanged(List<MonitoredItem> changed) {}
-    }
-
-    static class TrustsAll implements ServerCertificateValidator {
-        public void validateCertificateChain(List<X509Certificate> chain) {}
-
-        public void validateCertificateChain(List<X509Certificate> chain, String uri) {}
     }
 
     /** Loads the server's key and certificate, which are made at its first start. */
@@ -124,7 +115,7 @@ public class MiloServer {
         KeyStore identity = identity(folder);
         var certificate = (X509Certificate) identity.getCertificate("own");
         var keys = new KeyPair(certificate.getPublicKey(), (PrivateKey) identity.getKey("own", PASSWORD));
-        var endpoint = EndpointConfiguration.newBuilder()
+        var endpoint = EndpointConfig.newBuilder()
             .setBindAddress("127.0.0.1").setHostname("127.0.0.1").setBindPort((int) number("port", 0))
             .setCertificate(certificate).addTokenPolicies(OpcUaServerConfig.USER_TOKEN_POLICY_ANONYMOUS);
         var encrypted = endpoint.copy()
@@ -138,15 +129,16 @@ public class MiloServer {
                 return getMaxNodesPerRead();
             }
         };
-        long channelMs = number("channel_ms", 3_600_000);
+        CertificateValidator trustsAll = (_, _, _) -> {};
+        var certificates = DefaultCertificateGroup.forIdentity(
+            keys, new X509Certificate[] {certificate}, new MemoryTrustListManager(), new MemoryCertificateQuarantine(), trustsAll);
         var config = OpcUaServerConfig.builder()
             .setApplicationUri(URI).setEndpoints(Set.of(encrypted.build(), endpoint.copy().setPath("/discovery").build()))
-            .setCertificateManager(new DefaultCertificateManager(keys, certificate))
-            .setTrustListManager(new DefaultTrustListManager(folder.resolve("pki").toFile()))
-            .setCertificateValidator(new TrustsAll()).setLimits(limits);
-        config.setMinimumSecureChannelLifetime(uint(channelMs));
-        config.setMaximumSecureChannelLifetime(uint(channelMs));
-        return new OpcUaServer(config.build());
+            .setCertificateManager(new DefaultCertificateManager(certificates)).setLimits(limits);
+        UInteger channelMs = uint(number("channel_ms", 3_600_000));
+        var transport = OpcTcpServerTransportConfig.newBuilder()
+            .setMinimumSecureChannelLifetime(channelMs).setMaximumSecureChannelLifetime(channelMs);
+        return new OpcUaServer(config.build(), _ -> new OpcTcpServerTransport(transport.build()));
     }
 
     static void step(Path folder, Counters counters) throws Exception {

@@ -2,15 +2,19 @@
 <!-- Names the Eclipse Milo jars for the server in this folder. Nothing is built from it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>forebay.tests</groupId>
+  <parent>
+    <groupId>forebay.tests</groupId>
+    <artifactId>peers</artifactId>
+    <version>1</version>
+    <relativePath>../../pom.xml</relativePath>
+  </parent>
   <artifactId>milo</artifactId>
-  <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
     <dependency>
       <groupId>org.eclipse.milo</groupId>
-      <artifactId>sdk-server</artifactId>
-      <version>0.6.16</version>
+      <artifactId>milo-sdk-server</artifactId>
+      <version>1.2.1</version>
     </dependency>
   </dependencies>
 </project>
