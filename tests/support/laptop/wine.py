@@ -1,4 +1,4 @@
-"""A real Python for Windows under Wine, which runs this checkout's command. It is downloaded at its first use.
+"""A real Python for Windows under Wine, which runs a copy of this checkout. It is downloaded at its first use.
 
 By hand: ``python -m tests.support.laptop.wine ARGUMENTS`` runs ``forebay ARGUMENTS``.
 Wine 8 cannot give Python a Linux file as its output, so write ``| cat > FILE`` in place of ``> FILE``.
@@ -14,10 +14,11 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 from gateway.common.util.files import locked
+from tests.support import older_python
 from tests.support.peers.cache import CACHE
 from tests.support.process.harness import REPO
 
-PYTHON = "3.14"  # the latest that conda-forge has for Windows
+PYTHON = older_python.VERSION
 FOREBAY = ("-c", "from gateway.cli.main import main; main()")
 _MARKERS = {
     "os_name": "nt",
@@ -38,6 +39,7 @@ class Windows:
 
     def __init__(self, prefix, language="pl_PL"):
         home = _installed_python()
+        older_python.copy_source(prefix / "source")
         self.python = ["wine", str(home / "python.exe"), "-P"]
         self.env = {
             "PATH": os.environ["PATH"],
@@ -48,7 +50,8 @@ class Windows:
             "WINEDEBUG": "-all",
             # Off: the downloads of Mono and Gecko, and WMI, which Python can do without and which crashes Wine 8.
             "WINEDLLOVERRIDES": "mscoree,mshtml,wbemprox,winemenubuilder.exe,winedbg.exe=",
-            "PYTHONPATH": windows_path(REPO),
+            "PYTHONPATH": windows_path(prefix / "source"),
+            "PYTHONUTF8": "1",  # the default of Python 3.15
         }
         locale = prefix / "locales" / self.env["LC_ALL"]
         if not locale.exists():  # Wine goes by the locale's name, but the C library must find it
@@ -103,12 +106,8 @@ def _installed_python():
     home.parent.mkdir(parents=True, exist_ok=True)
     with locked(home):
         if not (home / "complete").exists():
-            shutil.rmtree(home, ignore_errors=True)
-            create = "micromamba create --yes --quiet --platform win-64 --override-channels --channel conda-forge"
-            subprocess.run([*create.split(), "--prefix", home, f"python={PYTHON}"], stdout=sys.stderr, check=True)
-            install = f"-m pip install --quiet --no-deps --no-compile --platform win_amd64 --python-version {PYTHON}"
-            target = home / "Lib/site-packages"
-            subprocess.run([sys.executable, *install.split(), "--upgrade", "--target", target, *pins], check=True)
+            older_python.download(home, "win-64")
+            older_python.install(home / "Lib/site-packages", "--platform", "win_amd64", *pins)
             (home / "complete").touch()
     return home
 

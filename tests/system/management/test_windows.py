@@ -37,7 +37,7 @@ def windows(tmp_path_factory):
     require("wine", "micromamba", "ld")
     prefix = tmp_path_factory.mktemp("wine")
     with Windows(prefix) as started:
-        assert started.run("-c", "import sys; print(sys.stdout.encoding)").stdout.strip() == b"cp1250"
+        assert started.run("-c", "import locale; print(locale.getencoding())").stdout.strip() == b"cp1250"
         yield started
     shutil.rmtree(prefix, ignore_errors=True)  # it has hundreds of megabytes
 
