@@ -93,7 +93,6 @@ lock:  ## update the pinned dependencies (needs uv)
 	$(LOCK) --group pyproject.toml:peer-tahu -o requirements/peer-tahu.txt
 	$(LOCK) --group pyproject.toml:peer-snap7 -o requirements/peer-snap7.txt
 	$(LOCK) --group pyproject.toml:peer-cpppo -o requirements/peer-cpppo.txt
-	$(LOCK) --group pyproject.toml:peer-released -o requirements/peer-released.txt
 
 clean:  ## remove build output; keeps ./var
 	rm -rf .venv build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache tests/system/node/node_modules
@@ -135,7 +134,7 @@ build/release/.installed: requirements/release.txt
 	@build/release/bin/pip --quiet --disable-pip-version-check install --require-hashes --no-deps --no-compile -r $< >&2
 	@touch $@
 
-.venv/.peers: .venv/.dev tools/debian-packages.txt $(wildcard requirements/peer-* tests/system/*/pom.xml tests/system/node/package.json)
+.venv/.peers: .venv/.dev tools/debian-packages.txt $(wildcard requirements/peer-* tests/support/peers/pom.xml tests/system/*/pom.xml tests/system/node/package.json)
 	@tools/setup peers
 
 .venv/.installed: $(SOURCES) requirements/run.txt tools/setup tools/compiled.py tools/build_hook.py
