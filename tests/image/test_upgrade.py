@@ -1,8 +1,8 @@
 """A flashed gateway installs this build's bundle, rolls back, installs it again, and keeps its queues, history, users,
 settings and address throughout.
 
-``FOREBAY_OLD_IMAGE`` names the image to start from: 0.10.0 or later, with the file name from its build, and trusting the
-same keys. The default is this build's. ``make image TASK=upgrade FROM=COMMIT`` builds such an image.
+``FOREBAY_OLD_IMAGE`` names the image to start from: 0.10.0 or later, with the file name from its build, and trusting
+the same keys. The default is this build's. ``make image TASK=upgrade FROM=COMMIT`` builds such an image.
 The tests are steps: each continues where the previous one ended.
 """
 
