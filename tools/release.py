@@ -1,6 +1,6 @@
 """Build and publish a release. The make targets call this; docs/advanced/release.md describes them.
 
-plan      check the tag, and print the parts as the workflow's job lists
+plan      check the tag, report a newer carried Python, and print the parts as the workflow's job lists
 part      build one part into dist/parts, and start it
 assemble  join the parts in dist/forebay-VERSION, with signed checksums (the default)
 publish   upload that folder
@@ -51,10 +51,9 @@ def _run(options: argparse.Namespace) -> None:
     changelog = (ROOT / "CHANGELOG.md").read_text()
     if options.tag:
         repository.check_tag(options.tag, changelog)
-    if options.step in ("plan", "assemble"):
+    if options.step == "plan":
         for news in interpreter.newer_versions():
             tell(news)
-    if options.step == "plan":
         _print_plan()
     elif options.step == "part":
         parts = {part.name: part for part in contents.parts()}

@@ -1,6 +1,7 @@
 """Decode payloads as bytes, text, JSON, Sparkplug B, dataclasses or pydantic models, or with any function."""
 
 import dataclasses
+import functools
 import json
 import types
 from collections.abc import Callable, Mapping
@@ -122,6 +123,7 @@ def _is_dataclass(kind: Any) -> bool:
     return isinstance(model, type) and dataclasses.is_dataclass(model)
 
 
+@functools.lru_cache
 def _field_types(kind: Any) -> dict[str, Any]:
     """Return the type of each field of a dataclass, with the type arguments that it and its bases were given."""
     model, arguments = get_origin(kind) or kind, type_arguments(kind)

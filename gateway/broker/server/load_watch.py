@@ -6,7 +6,6 @@ but they end by themselves, so they do not count (``core/inbound/floods.py``). T
 
 from collections import deque
 from typing import Final, final
-lazy from statistics import fmean
 
 from gateway.broker.core.router import Router
 from gateway.common.status.process import LoadPart, Overload
@@ -65,4 +64,5 @@ class LoadWatch:
 
 def _without_bursts(rates: list[float]) -> float:
     """Return the mean of the last hour or of the last day, whichever is higher, without their busiest minutes."""
-    return max(fmean(sorted(period)[:-BURST_MINUTES]) for period in (rates[-HOUR_MINUTES:], rates))
+    calm_minutes = [sorted(period)[:-BURST_MINUTES] for period in (rates[-HOUR_MINUTES:], rates)]
+    return max(sum(minutes) / len(minutes) for minutes in calm_minutes)

@@ -88,5 +88,5 @@ def gateway_at(
 def _local_user() -> str:
     try:
         return os.environ.get("SUDO_USER") or getpass.getuser()
-    except KeyError, OSError, ImportError:
+    except OSError:
         return "unknown"

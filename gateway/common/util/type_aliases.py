@@ -31,7 +31,7 @@ def substituted(kind: Any, arguments: Mapping[Any, Any]) -> Any:
     """Replace the type parameters in ``kind`` by their arguments."""
     if isinstance(kind, TypeVar):
         return arguments.get(kind, kind)
-    if arguments and get_origin(kind) and kind.__parameters__:
+    if arguments and get_origin(kind) and getattr(kind, "__parameters__", ()):
         return kind[tuple(arguments.get(parameter, parameter) for parameter in kind.__parameters__)]
     return kind
 

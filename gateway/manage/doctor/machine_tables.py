@@ -31,9 +31,9 @@ from gateway.manage.machines.source_lookup import read_records, traffic_rows
 from gateway.manage.machines.table_faults import Intrusion, intruders_of, shadowed_tables
 lazy from gateway.broker.services.series.stored_values import StoredValues  # these load the Sparkplug decoder
 lazy from gateway.common.status.row_changes import row_text
-lazy from gateway.manage.editing.row_preview import changed_rows  # it loads the Sparkplug decoder
-lazy from gateway.manage.machines.counters import fallen_counters, restarted_counters  # it loads the Sparkplug decoder
-lazy from gateway.manage.machines.stopped_fields import is_sent, stopped_fields  # it loads the Sparkplug decoder
+lazy from gateway.manage.editing.row_preview import changed_rows
+lazy from gateway.manage.machines.counters import fallen_counters, restarted_counters
+lazy from gateway.manage.machines.stopped_fields import is_sent, stopped_fields
 
 FAULTS_MAX: Final = 20  # of each kind
 _NAMED_MAX: Final = 3

@@ -4,12 +4,15 @@ Building the package twice and bootstrapping Debian takes minutes, so this runs 
 FOREBAY_PACKAGE set to the colon-separated paths of two packages, versions 1.0.0 and 1.0.1.
 """
 
+import contextlib
 import gzip
 import json
 import os
 import shutil
 import subprocess
 import sys
+import urllib.request
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -114,17 +117,12 @@ def test_broker_and_web_ui_run_inside_the_systemd_sandbox(machine: Machine, port
         for line in ("NoNewPrivs:\t1", "Seccomp:\t2", "CapEff:\t0000000000000000", "CapBnd:\t0000000000000000"):
             assert line in state, (name, line)
         assert "Uid:\t5883" in state
-    served = subprocess.run(
-        [
-            sys.executable,
-            "-c",
-            f"import urllib.request as u; print(u.urlopen('http://127.0.0.1:{page}/healthz').status)",
-        ],
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert served.stdout == "200\n", served.stderr
+    wait_for(lambda: is_healthy(page), "the web process does not answer")
+
+
+def is_healthy(page):
+    with contextlib.suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{page}/healthz") as response:
+        return response.status == 200
 
 
 def test_an_idle_broker_and_its_web_process_take_at_most_120_mb(machine: Machine) -> None:
@@ -133,6 +131,12 @@ def test_an_idle_broker_and_its_web_process_take_at_most_120_mb(machine: Machine
     kib = [int(machine.asks("grep", "VmRSS", f"/proc/{pid}/status").split()[1]) for pid in pids]
     print(f"RSS in KiB: {kib}")
     assert len(kib) == 2 and sum(kib) * 1024 <= 120e6
+
+
+def test_the_support_bundle_has_the_stacks_of_the_broker_in_its_sandbox(machine: Machine) -> None:
+    machine.run("forebay", "support-bundle", "/root/support.zip")
+    stacks = json.loads(zipfile.ZipFile(machine.root / "root/support.zip").read("stacks.json"))
+    assert "MainThread" in [thread["name"] for thread in stacks["threads"]] and stacks["tasks"]
 
 
 def test_users_and_boot_id_work_in_the_sandbox(machine: Machine, port: int) -> None:

@@ -19,7 +19,7 @@ from gateway.common.base.value_options import SourceOptions
 from gateway.common.util.threads import in_thread
 from gateway.values.model import Value
 lazy from gateway.broker.services.series.end_messages import EndMessage, messages_for_ends  # these load protobuf
-lazy from gateway.broker.services.series.first_rows import messages_for_first_rows  # these load protobuf
+lazy from gateway.broker.services.series.first_rows import messages_for_first_rows
 lazy from gateway.broker.services.series.life_rows import ending_of, ends_of_elements, rows_at_birth
 
 ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field, make_dataclass
-from typing import Annotated, Any, Final, NewType
+from typing import Annotated, Any, Final, List, NewType  # noqa: UP035
 
 import pytest
 
@@ -210,6 +210,15 @@ def test_field_is_converted_and_checked_whatever_names_its_type(kind, given, exp
     assert repr(field_of(kind, given)) == repr(expected)
     with pytest.raises(DecodeError, match=r"Holder\.field.*: expected"):
         field_of(kind, wrong)
+
+
+def test_generic_dataclass_may_have_a_bare_typing_list() -> None:
+    @dataclass
+    class Batch[T]:
+        size: T
+        parts: List  # noqa: UP006
+
+    assert made(Batch[int], b'{"size": 1, "parts": ["a"]}') == Batch(1, ["a"])
 
 
 def test_payload_nested_too_deeply_for_a_recursive_type_is_refused() -> None:
