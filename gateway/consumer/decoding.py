@@ -155,7 +155,7 @@ def _value(kind: Any, given: object, where: str) -> Any:
         return _one_of(inner, given, where)
     if _is_dataclass(kind):
         return _object(kind, given, where)
-    if origin is list and isinstance(given, list):
+    if origin is list and inner and isinstance(given, list):
         return [_value(inner[0], item, f"{where}[{i}]") for i, item in enumerate(given)]
     plain = origin or kind
     if plain is float and isinstance(given, int) and not isinstance(given, bool):
