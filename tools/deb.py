@@ -79,7 +79,8 @@ def main() -> None:
     home = tree / interpreter.PREFIX.relative_to("/")
     interpreter.install(home, options.architecture, options.release)
     _libraries(home, python, wheel.build(options.architecture, options.interpreted), options.architecture)
-    run(python, ROOT / "tools/packing/bytecode.py", tree, env={"PYTHONHASHSEED": "0"})
+    without_columns = ("-X", "no_debug_ranges")  # saves memory; a traceback still has its lines
+    run(python, *without_columns, ROOT / "tools/packing/bytecode.py", tree, env={"PYTHONHASHSEED": "0"})
     _write(home / "bin/forebay", ENTRY, 0o755)
     (tree / "usr/bin").mkdir(parents=True)
     (tree / "usr/bin/forebay").symlink_to(interpreter.PREFIX / "bin/forebay")

@@ -60,8 +60,7 @@ def run(settings: Settings, companion: bool = False) -> int:
     log = Log(sys.stderr, settings.log_level, settings.log_format)
     logging.getLogger().addHandler(LogHandler(log))
     try:
-        with asyncio.Runner(loop_factory=process.loop_factory()) as runner:
-            runner.run(_serve(settings, log, companion))
+        asyncio.run(_serve(settings, log, companion))  # uvloop would take 3 MB, and a page's time is not the loop's
     except (TlsError, AuthError, AccessError, TokenError, KeyFileError) as error:
         log.error(f"status page: {error}")
         return 1

@@ -1,7 +1,8 @@
 """Write the bytecode of a package: ``bytecode.py TREE``, where TREE stands for the root of the installed system.
 
-Each annotated function costs a second function in memory, which computes its annotations. That is about 7 MB in each
-of a gateway's processes. So Forebay's own bytecode omits the annotations that nothing reads. The sources keep them.
+To save memory in each process of a gateway, the bytecode of Forebay and of the standard library omits the annotations
+and docstrings of functions where nothing reads them. Each annotated function would cost a second function, which
+computes its annotations. The sources keep everything.
 """
 
 import ast
@@ -14,38 +15,42 @@ from typing import Final
 OWN_PACKAGES: Final = ("gateway", "sparkplug")
 # Typer makes the commands from plain functions, and a user's consumer may inspect the library.
 READ_WHOLE: Final = ("gateway/cli/", "gateway/consumer/")
-# Any other decorator may read its function's annotations, as @operation does.
+# Any other decorator may read its function's annotations or docstring, as @operation does.
 PLAIN_DECORATORS: Final = frozenset({"property", "staticmethod", "classmethod", "final", "override", "contextmanager"})
 _UNCHECKED_HASH: Final = (1).to_bytes(4, "little")  # PEP 552: Python never compares such a file with its source
 
 
 def write_all(folder: Path, tree: Path) -> None:
     for path in sorted(folder.rglob("*.py")):
-        module = path.as_posix().rpartition("/site-packages/")[2]
-        is_lean = module.partition("/")[0] in OWN_PACKAGES and not module.startswith(READ_WHOLE)
-        _write(path, Path("/", path.relative_to(tree)), is_lean)
+        source = path.read_bytes()
+        installed_path = Path("/", path.relative_to(tree))
+        code = compile(_lean(source) if _may_be_lean(path) else source, installed_path, "exec", dont_inherit=True)
+        header = importlib.util.MAGIC_NUMBER + _UNCHECKED_HASH + importlib.util.source_hash(source)
+        cached = Path(importlib.util.cache_from_source(path))
+        cached.parent.mkdir(exist_ok=True)
+        cached.write_bytes(header + marshal.dumps(code))
 
 
-def _write(path: Path, installed_path: Path, is_lean: bool) -> None:
-    source = path.read_bytes()
-    code = compile(_lean(source) if is_lean else source, installed_path, "exec", dont_inherit=True)
-    header = importlib.util.MAGIC_NUMBER + _UNCHECKED_HASH + importlib.util.source_hash(source)
-    cached = Path(importlib.util.cache_from_source(path))
-    cached.parent.mkdir(exist_ok=True)
-    cached.write_bytes(header + marshal.dumps(code))
+def _may_be_lean(path: Path) -> bool:
+    _, site_packages, module = path.as_posix().rpartition("/site-packages/")
+    is_standard_library = not site_packages
+    is_own = module.partition("/")[0] in OWN_PACKAGES
+    return is_standard_library or (is_own and not module.startswith(READ_WHOLE))
 
 
 def _lean(source: bytes) -> ast.Module:
     syntax = ast.parse(source)
     for node in ast.walk(syntax):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            _drop_unread_annotations(node)
+            _drop_what_is_unread(node)
     return syntax
 
 
-def _drop_unread_annotations(function: ast.FunctionDef | ast.AsyncFunctionDef) -> None:
+def _drop_what_is_unread(function: ast.FunctionDef | ast.AsyncFunctionDef) -> None:
     if any(ast.unparse(decorator) not in PLAIN_DECORATORS for decorator in function.decorator_list):
         return
+    if ast.get_docstring(function, clean=False):
+        function.body[0] = ast.copy_location(ast.Pass(), function.body[0])
     function.returns = None
     for node in ast.walk(function.args):
         if isinstance(node, ast.arg):

@@ -1,10 +1,10 @@
 """Add and remove rows such as ``[[client_type]]``, preserving the rest of the settings file."""
 
-import difflib
 import tomllib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
+lazy import difflib
 
 import tomlkit
 import tomlkit.exceptions

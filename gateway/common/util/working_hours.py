@@ -3,10 +3,10 @@
 import functools
 import os
 import re
-import zoneinfo
 from collections.abc import Iterator
 from datetime import datetime, time, timedelta, tzinfo
 from typing import Final, NamedTuple
+lazy import zoneinfo
 
 from gateway.common.util.times import utc_ms, zone_text
 

@@ -14,12 +14,12 @@ from tests.support.process.harness import REPO
 from tools import deb
 from tools.packing import bytecode, interpreter, wheel
 
-# What the product makes from annotations: the commands, and the operations with their schemas
+# What the product makes from annotations and docstrings: the commands, and the operations with their schemas
 DESCRIBE = """
 import runpy
 from gateway.manage.catalog import catalog
 runpy.run_module("gateway.cli.command_reference", run_name="__main__")
-print([(operation.name, operation.schema, operation.downloads) for operation in catalog()])
+print([(each.name, each.schema, each.downloads, each.function.__doc__) for each in catalog()])
 """
 
 
@@ -64,17 +64,17 @@ def run_from(site, program):
         ("library/part", "", True),
     ],
 )
-def test_bytecode_omits_only_the_annotations_that_nothing_reads(tmp_path, module, decorator, is_kept):
+def test_bytecode_omits_only_what_nothing_reads(tmp_path, module, decorator, is_kept):
     site = tmp_path / "site-packages"
     source = site / f"{module}.py"
     source.parent.mkdir(parents=True)
     (site / module.partition("/")[0] / "__init__.py").touch()
     prelude = "from typing import final\ncommand = final\nclass Row:\n    size: int\n"
-    source.write_text(f"{prelude}{decorator}\ndef work(size: int): pass\n")
+    source.write_text(f"{prelude}{decorator}\ndef work(size: int): 'Work.'\n")
     bytecode.write_all(site, tmp_path)
-    shown = "list(work.__annotations__), list(Row.__annotations__)"
+    shown = "list(work.__annotations__), work.__doc__, list(Row.__annotations__)"
     printed = run_from(site, f"from {module.replace('/', '.')} import Row, work; print({shown})")
-    assert printed == ("['size'] ['size']\n" if is_kept else "[] ['size']\n")
+    assert printed == ("['size'] Work. ['size']\n" if is_kept else "[] None ['size']\n")
 
 
 @pytest.mark.slow

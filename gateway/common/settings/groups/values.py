@@ -3,10 +3,10 @@
 import contextlib
 import functools
 import re
-import zoneinfo
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone, tzinfo
 from typing import Final, final
+lazy import zoneinfo
 
 from gateway.common.base.value_options import COLUMNS_CHARS_MAX, DEFAULTS, Options
 from gateway.common.settings.kinds import Boolean, String, ValueKind
