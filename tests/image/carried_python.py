@@ -17,13 +17,23 @@ from pathlib import Path
 
 from gateway.common.util.tls_client import system_context
 
-LIBRARIES = ("argon2", "asyncua", "cryptography.x509", "openpyxl", "psycopg", "sparkplug.payload", "uvloop", "yaml")
+MODULES = (
+    "argon2",
+    "asyncua",
+    "cryptography.x509",
+    "openpyxl",
+    "pdb",
+    "psycopg",
+    "sparkplug.payload",
+    "uvloop",
+    "yaml",
+)
 
 
 def check_that_each_extension_loads():
     extensions = [path.name.partition(".")[0] for path in Path(sysconfig.get_path("stdlib")).glob("lib-dynload/*.so")]
     assert "_ssl" in extensions
-    for name in (*extensions, *LIBRARIES):
+    for name in (*extensions, *MODULES):
         importlib.import_module(name)
 
 

@@ -1,8 +1,8 @@
 """Write the bytecode of a package: ``bytecode.py TREE``, where TREE stands for the root of the installed system.
 
-To save memory in each process of a gateway, the bytecode of Forebay and of the standard library omits the annotations
-and docstrings of functions where nothing reads them. Each annotated function would cost a second function, which
-computes its annotations. The sources keep everything.
+To save memory in each process of a gateway, Forebay's own bytecode omits the annotations and docstrings of functions
+where nothing reads them. Each annotated function would cost a second function, which computes its annotations.
+The standard library's bytecode has no docstrings. The sources keep everything.
 """
 
 import ast
@@ -10,6 +10,7 @@ import importlib.util
 import marshal
 import sys
 from pathlib import Path
+from types import CodeType
 from typing import Final
 
 OWN_PACKAGES: Final = ("gateway", "sparkplug")
@@ -23,19 +24,19 @@ _UNCHECKED_HASH: Final = (1).to_bytes(4, "little")  # PEP 552: Python never comp
 def write_all(folder: Path, tree: Path) -> None:
     for path in sorted(folder.rglob("*.py")):
         source = path.read_bytes()
-        installed_path = Path("/", path.relative_to(tree))
-        code = compile(_lean(source) if _may_be_lean(path) else source, installed_path, "exec", dont_inherit=True)
+        code = _compile(source, Path("/", path.relative_to(tree)))
         header = importlib.util.MAGIC_NUMBER + _UNCHECKED_HASH + importlib.util.source_hash(source)
         cached = Path(importlib.util.cache_from_source(path))
         cached.parent.mkdir(exist_ok=True)
         cached.write_bytes(header + marshal.dumps(code))
 
 
-def _may_be_lean(path: Path) -> bool:
-    _, site_packages, module = path.as_posix().rpartition("/site-packages/")
-    is_standard_library = not site_packages
-    is_own = module.partition("/")[0] in OWN_PACKAGES
-    return is_standard_library or (is_own and not module.startswith(READ_WHOLE))
+def _compile(source: bytes, installed_path: Path) -> CodeType:
+    _, site_packages, module = installed_path.as_posix().rpartition("/site-packages/")
+    if not site_packages:
+        return compile(source, installed_path, "exec", optimize=2)  # the standard library, as with python -OO
+    is_lean = module.partition("/")[0] in OWN_PACKAGES and not module.startswith(READ_WHOLE)
+    return compile(_lean(source) if is_lean else source, installed_path, "exec")
 
 
 def _lean(source: bytes) -> ast.Module:

@@ -26,7 +26,7 @@ _LEFT_OUT: Final = shutil.ignore_patterns(
     *("__pycache__", "site-packages", "config-3*", "ensurepip", "_sysconfigdata*conda*", "*.orig"),
     *("test", "_test*", "_ctypes_test*", "_xxtestfuzz*", "xx*"),
     *("idlelib", "tkinter", "_tkinter*", "turtle*"),
-    *("curses", "_curses*", "readline*", "pydoc_data"),
+    *("curses", "_curses*", "readline.*.so", "pydoc_data"),
 )
 
 
