@@ -157,6 +157,10 @@ def _value(kind: Any, given: object, where: str) -> Any:
         return _object(kind, given, where)
     if origin is list and inner and isinstance(given, list):
         return [_value(inner[0], item, f"{where}[{i}]") for i, item in enumerate(given)]
+    if origin is dict and inner and isinstance(given, dict):
+        return {key: _value(inner[1], item, f"{where}[{key!r}]") for key, item in given.items()}
+    if origin is Literal and given not in inner:
+        raise DecodeError(f"{where}: expected one of {', '.join(map(repr, inner))}, not {_shown(given)}")
     plain = origin or kind
     if plain is float and isinstance(given, int) and not isinstance(given, bool):
         return float(given)

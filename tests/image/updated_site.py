@@ -18,6 +18,7 @@ PASSWORD = "correct horse"
 ADDRESS = "10.0.2.50"  # DHCP would give another
 PORT = 1999
 CARD = f"""hostname = "line-4"
+lock_publishers = false
 network.address = "{ADDRESS}/24"
 user = {{ name = "admin", role = "admin", password = "{PASSWORD}" }}
 settings.listeners.ws = ["0.0.0.0:8083"]

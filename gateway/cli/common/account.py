@@ -33,6 +33,7 @@ def as_broker(sources: SettingsOrigins) -> Iterator[None]:
         if account is not None:
             if account == _service_account() and KEYS.is_dir() and "CREDENTIALS_DIRECTORY" not in os.environ:
                 stack.enter_context(_credentials(*account))
+            stack.enter_context(_without_home())
             stack.enter_context(as_user(*account))
             if not all(os.access(path, os.R_OK, effective_ids=True) for path in (os.__file__, __file__)):
                 stack.enter_context(_importing_as_root())
@@ -80,6 +81,17 @@ def _service_account() -> _Account | None:
     except KeyError:
         return None
     return _Account(entry.pw_uid, entry.pw_gid)
+
+
+@contextlib.contextmanager
+def _without_home() -> Iterator[None]:
+    """libpq looks for a client certificate in HOME, and fails if it may not enter root's."""
+    home = os.environ.pop("HOME", None)
+    try:
+        yield
+    finally:
+        if home is not None:
+            os.environ["HOME"] = home
 
 
 @contextlib.contextmanager

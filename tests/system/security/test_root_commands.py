@@ -1,15 +1,20 @@
 """Local commands run as root do not follow links created by the broker's account."""
 
 import os
+import socket
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from gateway.broker.store.db.migrations import create
+from gateway.cli.common.account import as_broker
+from gateway.common.settings.table import SettingsOrigins
 from tests.support.process.harness import beside_env
 
 BROKER = 5883
@@ -77,3 +82,25 @@ def test_root_commands_do_not_follow_a_link_made_by_the_broker_account(
     done = run(top, line)
     assert done.returncode != 0 and "Traceback" not in done.stderr, done.stderr
     assert private(top) == before
+
+
+def test_a_command_reaches_a_database_with_tls_although_it_cannot_read_the_home_of_root(top, monkeypatch):
+    """The server agrees to TLS, upon which libpq looks for a client certificate, and then hangs up."""
+    monkeypatch.setenv("HOME", str(top / "private"))
+    greetings = []
+
+    def agree_to_tls(server):
+        with server.accept()[0] as client:
+            client.recv(8)
+            client.sendall(b"S")
+            greetings.append(client.recv(4096))
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        serving = threading.Thread(target=agree_to_tls, args=(server,), daemon=True)
+        serving.start()
+        url = f"postgresql://user@127.0.0.1:{server.getsockname()[1]}/plant?sslmode=require&gssencmode=disable"
+        with as_broker(SettingsOrigins(config=top / "etc/forebay.toml")), pytest.raises(psycopg.OperationalError):
+            psycopg.connect(url)
+        serving.join()
+    assert greetings[0].startswith(b"\x16")  # a TLS handshake
+    assert os.environ["HOME"] == str(top / "private")

@@ -35,6 +35,7 @@ class _Senders:
         self.has_local: bool = False  # a client that is no line has sent on it in this run
 
     def pack(self) -> bytes:
+        """The stored row has a flag for each line, which 0.10.0 reads after a rollback."""
         return json.dumps([dict.fromkeys(sorted(self.lines), True), self.earlier]).encode()
 
 

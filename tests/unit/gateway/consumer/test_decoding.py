@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field, make_dataclass
-from typing import Annotated, Any, Final, List, NewType  # noqa: UP035
+from typing import Annotated, Any, Final, List, Literal, NewType  # noqa: UP035
 
 import pytest
 
@@ -196,6 +196,8 @@ def field_of(kind: Any, given: object) -> Any:
         (Several[Place], [SPOT], [Spot(1.0, 2.0)], [21]),
         (Several[Several[Kelvin]], [[21]], [[21.0]], [["ERR"]]),
         (Several, ["any"], ["any"], "ERR"),
+        (dict[str, Place], {"a": SPOT}, {"a": Spot(1.0, 2.0)}, {"a": 21}),
+        (Same[Literal["on", "off"]], "on", "on", "ERR"),
         (Same[float], 21, 21.0, "ERR"),
         (Either[str, float], [21], [21.0], 21),
         (Numbers, [21], [21.0], ["ERR"]),
