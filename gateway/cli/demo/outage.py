@@ -82,8 +82,8 @@ class Demo:
         await self._publish(times * _VALUES_AFTER_CRASH)
 
         before = self._collected()
+        self._stop.set()  # first, since on a slow machine the devices leave no time for the check of a password
         await self.collector.connect()
-        self._stop.set()
         await gateway.until("the devices to stop", lambda: all(task.done() for task in self._running))
         await asyncio.gather(*self._running)
         await gateway.until("the collector to catch up", lambda: not gateway.backlog(COLLECTOR))
