@@ -15,7 +15,8 @@ from gateway.common.auth.ca import Authority
 from gateway.common.auth.passwords import Passwords
 from gateway.common.auth.tokens import OPERATOR, Tokens
 from gateway.common.system.clock import read_clocks
-from gateway.web import app
+from gateway.web import app, page_routes
+from gateway.web.forms import routes as form_routes
 from tests.support.mqtt import wire_format as mqtt
 from tests.support.mqtt.wire import Wire
 from tests.support.process.fork_server import forking
@@ -176,8 +177,9 @@ def test_no_output_contains_a_secret(planted: Planted, tmp_path: Path) -> None:
 
 def addresses() -> list[str]:
     """List the URL of every page, with the required parameters."""
-    found: list[str] = re.findall(r'Route\("([^"]+)"', Path(str(app.__file__)).read_text())
-    assert len(found) > 15
+    sources = "".join(Path(str(module.__file__)).read_text() for module in (app, page_routes, form_routes))
+    found: list[str] = re.findall(r'Route\("([^"]+)"', sources)
+    assert len(found) > 40
     ids = {"/session": "$uplink/inline", "/session/end": "$uplink/inline", "/node": "g/e"}
     shown = [path + (f"?id={urllib.parse.quote(ids[path])}" if path in ids else "") for path in found]
     return [*(path for path in shown if path not in ("/live", "/api/control")), "/nothing"]
