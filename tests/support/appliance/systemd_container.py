@@ -11,8 +11,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Self, final
 
-from tools.packing import interpreter
-
 PACKAGES: Final = "systemd,systemd-sysv,init-system-helpers,debconf,dbus,e2fsprogs,util-linux"
 
 # the host's sysctls and devices stay its own: what is mounted from it is read-only
@@ -45,11 +43,12 @@ exec /lib/systemd/systemd --log-target=journal --show-status=0
 """
 
 
-def debian(archive: Path) -> None:
-    """Create a minimal Debian of this machine's release, which is the one that tools/deb.py builds for."""
+def debian(archive: Path, package: Path) -> None:
+    """Create a minimal Debian of this machine's release, with the libraries that Forebay's package needs."""
     release = platform.freedesktop_os_release()["VERSION_CODENAME"]
     archive.parent.mkdir(parents=True, exist_ok=True)
-    packages = ",".join([PACKAGES, *interpreter.debian_packages(release)])
+    needed = subprocess.check_output(["dpkg-deb", "--field", package, "Interpreter-Needs"], text=True).split()
+    packages = ",".join([PACKAGES, *needed])
     line = ["mmdebstrap", "--quiet", "--variant=minbase", f"--include={packages}", release, f"{archive}.new.tar"]
     subprocess.run(line, check=True)
     os.replace(f"{archive}.new.tar", archive)

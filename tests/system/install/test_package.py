@@ -77,7 +77,7 @@ def machine(
     tmp_path_factory: pytest.TempPathFactory, packages: tuple[Path, Path], port: int, page: int, disk: str
 ) -> Iterator[Machine]:
     if not ARCHIVE.exists():
-        debian(ARCHIVE)
+        debian(ARCHIVE, packages[0])
     root = tmp_path_factory.mktemp("machine") / "root"
     root.mkdir()
     subprocess.run(["tar", "-xf", str(ARCHIVE), "-C", str(root)], check=True)

@@ -1,8 +1,12 @@
 import os
+import sys
 
 import pytest
 
 from tests.bench import measuring
+from tests.support.process.harness import REPO
+
+sys.path.append(str(REPO))  # tools is not installed
 
 
 @pytest.fixture(autouse=True)

@@ -80,7 +80,7 @@ def test_bytecode_omits_only_what_nothing_reads(tmp_path, module, decorator, is_
 @pytest.mark.slow
 def test_the_commands_and_the_api_are_the_same_on_the_shipped_bytecode(tmp_path):
     site = tmp_path / "site-packages"
-    for package in bytecode.OWN_PACKAGES:
+    for package in (*bytecode.OWN_PACKAGES, "firmware_profiles"):
         shutil.copytree(REPO / package, site / package, ignore=shutil.ignore_patterns("__pycache__"))
     bytecode.write_all(site, tmp_path)
     assert run_from(site, DESCRIBE) == run_from(REPO, DESCRIBE)

@@ -18,16 +18,13 @@ from gateway.appliance.image.keys import create_signing
 from gateway.appliance.image.manifest import describe, digest
 from gateway.appliance.image.plan import BuildError, boards, read_plan
 from gateway.appliance.image.signing import sign
-
-ROOT = Path(__file__).parents[3]
-sys.path.append(str(ROOT))  # tools is not installed
-
-from tools.packing import interpreter  # noqa: E402
-from tools.releasing import assembly, building, contents, publishing, repository, sources  # noqa: E402
-from tools.releasing.contents import STEM  # noqa: E402
+from tools.packing import interpreter
+from tools.releasing import assembly, building, contents, publishing, repository, sources
+from tools.releasing.contents import STEM
 
 pytestmark = pytest.mark.slow
 
+ROOT = Path(__file__).parents[3]
 DOWNLOADS = f"https://git.example/Some/Where/releases/download/v{__version__}"
 CHANGELOG = f"## {__version__}\n\n- New\n"
 SHIPPED = [
