@@ -49,8 +49,9 @@ class _SharedArrival(Arrival):
         self.last_hints = hints
         return reading
 
-    def is_of_owner(self) -> bool:
-        return any(claim.login == self.login for claim in self._core.limits.owners.declared(self.topic))
+    def machine_login(self) -> str:
+        logins = [claim.login for claim in self._core.limits.owners.declared(self.topic)]
+        return self.login if self.login in logins else next(iter(logins), "")
 
     def stored_name(self, name: str) -> str:
         tags = self._core.limits.source_options.tags_for(self.topic)
