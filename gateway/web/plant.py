@@ -145,9 +145,14 @@ class Plant:
 
         return map(present, (await self.overview(is_admin))["sources"])
 
+    async def _listed_sources(self, status: Status | None, is_admin: bool) -> list[SourceSummary]:
+        """A login that machines share is no machine, and is listed only while it has a problem of its own."""
+        present = await self._present_sources(status, is_admin)
+        return [source for source in present if "machines" not in source or source["reasons"]]
+
     async def sources(self, status: Status | None, is_admin: bool) -> list[Listed]:
         """Return the sources, the busiest first."""
-        return await self._with_rows(await self._present_sources(status, is_admin), status)
+        return await self._with_rows(await self._listed_sources(status, is_admin), status)
 
     async def source(self, name: str, status: Status | None, is_admin: bool) -> Listed | None:
         found = find_source(await self._present_sources(status, is_admin), name)
@@ -168,7 +173,7 @@ class Plant:
         await self.overview(True)
         key = is_admin, frozenset(_running_inputs(status))
         if (groups := self._groups.get(key)) is None:
-            found, now = await self._present_sources(status, is_admin), utc_ms()
+            found, now = await self._listed_sources(status, is_admin), utc_ms()
             groups = self._groups[key] = machines.groups_of(machines.machine_of(source, now) for source in found)
         return groups
 

@@ -16,8 +16,10 @@ from gateway.broker.core.model.refused_logins import host_of
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.sparkplug_nodes import FORGOTTEN, Event, Node
 from gateway.broker.core.model.traffic import source_name
+from gateway.broker.core.outbound import ownership
 from gateway.broker.core.routing import senders
 from gateway.broker.core.sparkplug import births
+from gateway.common.base.acl import ANONYMOUS, Permissions
 from gateway.common.base.commands import is_from_host
 from gateway.common.base.identity import MONITOR_PREFIX
 from gateway.common.status.sources import ClientRow, RefusalRow
@@ -36,8 +38,28 @@ class SourcePort:
         return self.refusals.recent(now, self._core.arrivals.offset_ms)
 
     def is_added(self, login: str) -> bool:
-        users = self._core.limits.users
-        return login in users.devices or login in users.inputs
+        return ownership.is_added(self._core, login)
+
+    def machine_login(self, sender: str, topic: str) -> str:
+        return ownership.machine_login(self._core, sender, topic)
+
+    def is_declared_for(self, login: str, topic: str) -> bool:
+        return self._core.limits.owners.is_declared_for(login, topic)
+
+    def claimant(self, login: str, topic: str) -> str:
+        """Return the login of the other machine whose settings or name keep a device from a topic, or ""."""
+        claim = self._core.limits.owners.claim_against(login, topic)
+        return "" if claim is None else claim.login
+
+    def permissions_of(self, login: str) -> Permissions | None:
+        acl = self._core.limits.acl
+        if acl is None:
+            return None
+        return acl.of_network_client("", "") if login == ANONYMOUS else acl.of(login, "")
+
+    def acts_for_owner(self, permissions: Permissions | None, topic: str) -> bool:
+        """Tell whether a sender is allowed to continue the series of a topic's machine, as a hub is."""
+        return ownership.acting_login(self._core, permissions, "", topic) != ""
 
     def expect_destinations(self, expects: bool) -> None:
         """Tell the core whether the gateway is more than a plain broker."""
@@ -101,6 +123,7 @@ class SourcePort:
         topics: set[str] = set()
         if record is not None and record.topics is not None and not is_added:
             topics = {source_name(topic) for topic, bits in record.topics.items() if not bits & DENIED} - {""}
+            topics = {topic for topic in topics if not self.machine_login(session.user, topic)}
         if not is_added and not topics and not all(is_from_host(filter) for filter in session.subscriptions):
             return None
         return {

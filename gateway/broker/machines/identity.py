@@ -6,7 +6,8 @@ A topic belongs to its declared source, its input or its Sparkplug node, and oth
 A device has the name of its login, unless several clients share that login: each is then a machine of its own.
 Such a client, or one that was not added, is the declared source that it carries, if it carries only one.
 
-``services/machine_watch/clients.py`` learns which client has which topics, and ``known_sources`` stores that.
+In ``services/machine_watch``, ``topic_owners`` learns which login has a topic, and ``clients`` which client.
+``known_sources`` stores that.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -17,6 +18,7 @@ from gateway.broker.core.model.traffic import UNKNOWN_TOPIC
 from gateway.broker.machines.known_sources import (
     CLIENT_PREFIX,
     NO_LOGIN,
+    OVERLAP_MS,
     UNKNOWN_CLIENT,
     KnownClient,
     KnownSource,
@@ -30,7 +32,6 @@ from gateway.common.settings.groups.input import USER_PREFIX
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.util.filter_index import FilterIndex
 
-OVERLAP_MS: Final = 7500  # times are those of the checks, so successive topics or clients can seem to overlap by one
 SIBLINGS_MAX: Final = 100  # answers that are cached
 LASTING_MS: Final = 300_000  # a client that has sent for less may be a person's test
 

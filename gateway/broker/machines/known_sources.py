@@ -15,6 +15,11 @@ CLIENT_PREFIX: Final = "$client "  # with its first client id, in place of the l
 MACHINE_PREFIX: Final = "$machine "  # likewise with the filter of a node, or of topics whose client is not known
 NO_LOGIN: Final = ""  # stands for the clients that were not added, on the topics of the declared sources
 UNKNOWN_CLIENT: Final = 0  # as the number of a topic's client
+OVERLAP_MS: Final = 7500  # times are those of the checks, so successive topics or clients can seem to overlap by one
+# The standing of a topic; see ``machine_watch/topic_owners.py``
+OPEN: Final = 0
+OWN: Final = 1  # it belongs to this source's login
+SHARED: Final = 2  # an operator has said that it belongs to no single login
 
 
 def machine_in(login: str) -> str:
@@ -49,6 +54,11 @@ class KnownTopic:
     beats: int = 0  # and how many in a row were as long
     has_numbers: bool = False  # in a sampled payload
     sampled: int = 0  # when that was last read
+    standing: int = OPEN
+    visitors: dict[str, int] = field(default_factory=dict)  # when other logins have last sent on it
+
+    def has_given_way_to(self, other: KnownTopic) -> bool:
+        return self.standing != SHARED and self.last <= other.first + OVERLAP_MS and self.last < other.last
 
     def forget_missed(self) -> None:
         self.missed = self.unread = 0
@@ -98,6 +108,13 @@ class KnownSource:
         ]
         clients = [[number, *astuple(client)] for number, client in self.clients.items()]
         return json.dumps([self.name, self.host, self.retired, topics, moves, clients], separators=(",", ":"))
+
+
+def source_in_use(known: dict[str, KnownSource], login: str) -> KnownSource:
+    """Return the source of a login. A new login, or a retired one that was added again, begins with nothing."""
+    if login not in known or known[login].retired:
+        known[login] = KnownSource()
+    return known[login]
 
 
 def stored_sources(rows: Iterable[tuple[str, str | bytes]]) -> dict[str, KnownSource]:

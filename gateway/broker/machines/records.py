@@ -8,7 +8,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, final
 
-from gateway.broker.machines.identity import OVERLAP_MS, Machine, Machines, machines_in
+from gateway.broker.machines.identity import Machine, Machines, machines_in
 from gateway.broker.machines.known_sources import NO_LOGIN, RETIRED_PREFIX, KnownSource, KnownTopic, is_not_added
 from gateway.broker.machines.sources import node_of
 from gateway.common.base.acl import covers
@@ -44,6 +44,11 @@ class MachineRecord:
     def is_added(self) -> bool:
         return bool(self.login or (self.rule and self.rule.has_topics))
 
+    @property
+    def is_only_a_login(self) -> bool:
+        """It has no topics of its own, neither sent nor declared. Other machines may connect with its login."""
+        return bool(self.login) and not self.clients and not (self.rule and self.rule.has_topics)
+
     def names(self) -> set[str]:
         """Return all names that it may have as the subject of an alarm or in a report."""
         names = {self.name, self.login, self.input, *(client.name for client in self.clients)}
@@ -67,9 +72,6 @@ class Sent(NamedTuple):
     times: KnownTopic
     sender: MachineRecord
     login: str  # with which it was sent, if that is an added device's or an input's
-
-    def has_given_way_to(self, other: Sent) -> bool:
-        return self.times.last <= other.times.first + OVERLAP_MS and self.times.last < other.times.last
 
 
 class Owned(NamedTuple):
@@ -111,7 +113,9 @@ class Records:
         self._add_declarations(declared)
         self._add_clients()
         self._by_name = {name: record for record in reversed(self.all) for name in record.names()}
-        self._by_name |= {record.name: record for record in reversed(self.all)}
+        # The removed login of a replaced device still has the name of its machine.
+        declared_first = sorted(self.all, key=lambda record: record.rule is None)
+        self._by_name |= {record.name: record for record in reversed(declared_first)}
 
     def _successors_among(self, logins: Container[str], declared: DeclaredMachines) -> dict[str, str]:
         """Return a machine's login by each former login that still has the machine's name. A shared login has not."""
@@ -187,6 +191,9 @@ class Records:
     def of_login(self, login: str) -> MachineRecord | None:
         return self._by_login.get(login)
 
+    def title_of_login(self, login: str) -> str:
+        return self._by_login[login].title if login in self._by_login else login
+
     def of_declaration(self, name: str) -> MachineRecord:
         return self._by_declaration[name]
 
@@ -222,13 +229,17 @@ class Records:
         return sorted(self._owned.overlapping(filter), key=lambda owned: breadth_of(owned.part.filter))
 
     def sent_within(self, filter: str) -> Iterator[Sent]:
-        """Yield the known topics of a filter with their senders. A sender that has given way to another is left out."""
+        """Yield the known topics of a filter with their senders, the earliest first, since it names the topic.
+
+        A sender that has given way to another is left out.
+        """
         by_topic: dict[str, list[Sent]] = {}
         for sent in self._sent.overlapping(filter):
             if covers(filter, sent.topic):
                 by_topic.setdefault(sent.topic, []).append(sent)
         for own in by_topic.values():
-            yield from (sent for sent in own if not any(map(sent.has_given_way_to, own)))
+            present = (sent for sent in own if not any(sent.times.has_given_way_to(other.times) for other in own))
+            yield from sorted(present, key=lambda sent: sent.times.first)
 
     def owner_of(self, sent: Sent) -> MachineRecord:
         """Return the machine with the narrowest filter. An added device owns its topics within a wider filter."""
@@ -260,12 +271,10 @@ def owned_topics(records: Records, filters: Iterable[str]) -> list[OwnedTopic]:
     for sent in (sent for filter in filters for sent in records.sent_within(filter)):
         owner = records.owner_of(sent)
         is_distinct = owner.is_added or bool(records.table_around(sent.topic))
-        found[sent.topic] = {
-            "topic": sent.topic,
-            "machine": owner.title,
-            "names": sorted(owner.names()),
-            "is_distinct": is_distinct,
-        }
+        names = sorted(owner.names())
+        found.setdefault(
+            sent.topic, OwnedTopic(topic=sent.topic, machine=owner.title, names=names, is_distinct=is_distinct)
+        )
     return list(found.values())
 
 

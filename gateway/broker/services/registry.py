@@ -37,6 +37,8 @@ class Registration(NamedTuple):
 _SOURCE_COMMANDS: Final = (
     commands.source_facts,
     commands.source_topics,
+    commands.source_visits,
+    commands.source_assign,
     commands.source_ignore,
     commands.source_rename,
     commands.source_retire,

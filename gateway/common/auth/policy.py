@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
-from gateway.common.base.acl import ANONYMOUS, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule
+from gateway.common.base.acl import ANONYMOUS, OPERATOR, READ, VIEW_ONLY, WRITE, Acl, Rule, is_sender_rule
 from gateway.common.base.name_patterns import matches
 from gateway.common.errors import os_errors_as
 from gateway.common.settings import earlier_toml
@@ -89,6 +89,8 @@ class Access:
         ]
         self.rules = [rule for rule in self.rules if rule != _VIEWER_WRITES]
         self.removed = _marked(rules, _REMOVED) - self.roles.keys()
+        # An earlier release has left these, which would allow a new device of that name to be a hub.
+        self.rules = [rule for rule in self.rules if not (is_sender_rule(rule) and rule.username in self.removed)]
         self.admins = {user for user in _marked(rules, _ADMIN) if self.roles.get(user) == OPERATOR}
         self.bans = list(self._good("bans", rows["bans"], read_ban, f"a table with one of {', '.join(_KINDS)}", damage))
         self.damage = damage

@@ -40,6 +40,9 @@ class Owners:
         narrowest = min([breadth_of(claim.filter) for claim in claims])
         return [claim for claim in claims if breadth_of(claim.filter) == narrowest]
 
+    def is_declared_for(self, login: str, topic: str) -> bool:
+        return any(claim.login == login for claim in self.declared(topic))
+
     def has_taken_over(self, login: str, filter: str) -> bool:
         """Tell whether a login has got a machine's filter as the successor of another login."""
         return login in self.successors and any(own.login == login and own.filter == filter for own in self.claims)
@@ -67,6 +70,10 @@ class Owners:
             if level in self._devices:
                 return Claim("/".join(levels[:depth]) + "/#", level, self._devices[level])
         return None
+
+
+def is_named_in(login: str, topic: str) -> bool:
+    return login in topic and login in topic.split("/")
 
 
 NO_OWNERS: Final = Owners([], {})

@@ -34,7 +34,7 @@ lazy from gateway.common.status.outputs import LastRun, Writing
 lazy from gateway.common.status.process import Bans
 lazy from gateway.common.status.resend import CountPeriod, Resend, UnnamedRun
 lazy from gateway.common.status.sessions import AbandonedRow, EditProgress, QueueExtent, SessionRow
-lazy from gateway.common.status.sources import CurrentMessage, ForeignSender, OwnedTopic, Removals, SourceFacts
+lazy from gateway.common.status.sources import CurrentMessage, ForeignSender, OwnedTopic, Removals, SourceFacts, Visit
 lazy from gateway.common.status.sparkplug import NodeMessages, NodeRow
 lazy from gateway.common.status.uplinks import ListedUplink, UplinkStatus
 
@@ -250,6 +250,16 @@ def source_ignore(*, user: str, name: str = "") -> list[str]:
 @command
 def foreign_senders() -> list[ForeignSender]:
     """List the logins that have a queue for messages on the topics of other machines."""
+
+
+@command
+def source_visits() -> list[Visit]:
+    """List who has lately sent on the topics of other machines, without being refused."""
+
+
+@command
+def source_assign(*, user: str, topics: list[str], to: str) -> Commit:
+    """Give topics to this sender, leave them with their owners, or let both have them."""
 
 
 @command

@@ -14,6 +14,10 @@ CLIENT: Final = "client"
 NODE: Final = "node"
 TOPICS: Final = "topics"
 ADDED: Final = (DEVICE, INPUT, EXPECTED)
+# To whom a topic is assigned on which a second login has sent
+TO_SENDER: Final = "sender"
+TO_OWNER: Final = "owner"
+TO_BOTH: Final = "both"
 
 
 class RefusalRow(TypedDict):
@@ -80,6 +84,7 @@ class SourceSummary(TypedDict):
     clients: list[ClientRow]  # the busiest first
     client_name: NotRequired[str]  # of the client that a declared source is; its alarms may have that subject
     own_clients: NotRequired[list[str]]  # of a login that machines share: the ids of those that are the device itself
+    machines: NotRequired[list[str]]  # of such a login that is no machine itself: the names of those machines
     rate: float | None  # messages/s
     messages: int  # on its topics, in the last 24 hours
     last_seen: int | None
@@ -141,6 +146,15 @@ class Removals(TypedDict):
     retained: int
     nodes: list[str]  # whose births are deleted
     waiting: list[str]  # queues that still need those births; nothing was removed then
+
+
+class Visit(TypedDict):
+    """A login has sent on a topic of another machine, and its messages were passed on."""
+
+    login: str
+    topic: str  # a Sparkplug node is spBv1.0/GROUP/+/NODE/#
+    owner: str  # that machine's login
+    is_allowed: bool  # as a hub
 
 
 class ForeignSender(TypedDict):

@@ -17,6 +17,7 @@ from gateway.broker.report.stops import RETURN_MS
 from gateway.common.base.wording import first_few
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
+from gateway.common.status.drop_reasons import ACL
 from gateway.common.status.report import (
     CONNECTION,
     CRASH,
@@ -186,6 +187,8 @@ def by_event[R: Row](rows: Iterable[R]) -> list[list[R]]:
 def cause_text(event: Sequence[GapRow | InterruptionRow]) -> str:
     """Describe what has begun an event."""
     causes = [row["cause"] for row in event]
+    if causes[0] == ACL and event[0].get("dead_lettered") and not event[0].get("destination"):
+        return "sent by another login, and kept until that is allowed"
     return describe(next((cause for cause in (CRASH, GATEWAY_DOWN, PAUSED) if cause in causes), causes[0]))
 
 

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from gateway.broker.machines.identity import OVERLAP_MS
+from gateway.broker.machines.known_sources import OVERLAP_MS
 from gateway.broker.machines.records import MachineRecord, Records
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report.traffic_summary import Seen
@@ -15,6 +15,7 @@ from gateway.common.settings.groups.source import FORMER_LOGINS_MAX
 from gateway.common.settings.groups.source_parts import Part
 from gateway.common.status.sources import SourceSummary
 from gateway.manage.gateway import Gateway
+from gateway.manage.machines.source_lookup import read_visits
 from gateway.manage.machines.swaps import last_of
 
 
@@ -43,20 +44,19 @@ def newcomer_on(records: Records, own: MachineRecord, parts: Sequence[Part]) -> 
     return other if all(_is_within(parts, topic) for topic in topics) else None
 
 
-def refused_newcomer(
+def waiting_newcomer(
     gateway: Gateway, records: Records, source: SourceSummary, parts: Sequence[Part]
 ) -> MachineRecord | None:
-    """Return the only login that has sent nothing but refused messages on the topics of a machine that is off."""
+    """Return the only login that has sent nothing but messages on the topics of this machine, which is off."""
     if any(client["connected"] for client in source["clients"]):
         return None
-    refused: list[MachineRecord | None] = []
+    sent: dict[str, list[str]] = {}  # the other machines' filters, by sender
     with contextlib.suppress(NoBrokerError):
-        refused = [
-            records.of_login(sender["login"])
-            for sender in gateway.ask(commands.foreign_senders)
-            if sender["messages"] and all(_is_within(parts, claim) for claim in sender["claims"])
-        ]
-    found = [record for record in refused if record is not None and not record.clients and record.rule is None]
+        sent = {row["login"]: list(row["claims"]) for row in gateway.ask(commands.foreign_senders) if row["messages"]}
+    for visit in read_visits(gateway):
+        sent.setdefault(visit["login"], []).append(visit["topic"])
+    senders = [records.of_login(login) for login, own in sent.items() if all(_is_within(parts, one) for one in own)]
+    found = [record for record in senders if record is not None and not record.clients and record.rule is None]
     return found[0] if len(found) == 1 else None
 
 

@@ -13,12 +13,14 @@ from gateway.broker.machines.sources import ANY, node_of
 from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import SPARKPLUG, breadth_of
 from gateway.common.base.topics import overlap
+from gateway.common.base.wording import first_few
 from gateway.common.errors import UsageError
 from gateway.common.messages import message
 from gateway.common.settings.groups.source_parts import FILTERS_MAX, Part, with_later_parts
 from gateway.common.status.sources import SourceSummary
 from gateway.manage.machines.former_names import is_several
 
+_NAMED_MAX: Final = 5
 _SERIAL: Final = re.compile(r"[0-9a-f]{6,}|[a-z]*[0-9]{4,}[a-z0-9]*")
 
 
@@ -56,7 +58,7 @@ def unshared_topics(records: Records, source: SourceSummary) -> list[str]:
         if owner is record:
             return False
         if owner.rule is None or not owner.rule.has_topics:
-            return bool(record.clients)  # a login without a client of its own stands for all its clients
+            return True
         is_around_this_machine = any(covers(theirs, own) for theirs in owner.rule.filters for own in declared)
         return not is_around_this_machine
 
@@ -136,7 +138,13 @@ def words_of(text: str) -> list[str]:
 
 
 def own_parts(records: Records, source: SourceSummary, topics: Sequence[str] | None = None) -> list[Part]:
-    """Return the parts for a machine's own topics: none if those are not known. Raises UsageError for too many."""
+    """Return the parts for a machine's own topics: none if those are not known.
+
+    Raises UsageError for too many, and for a login whose topics are those of other machines.
+    """
+    if machines := source.get("machines"):
+        text = "{name} is the login of several machines, so name one of them: {machines}"
+        raise UsageError(message("ambiguous", text, name=source["name"], machines=first_few(machines, _NAMED_MAX)))
     if is_several(source):  # they are named by their common filter
         return [Part(source["name"])]
     topics = (own_topics(records, source) or source["topics"]) if topics is None else topics

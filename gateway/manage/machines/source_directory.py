@@ -45,6 +45,7 @@ from gateway.common.status.sources import (
     SourceFacts,
     SourceOverview,
     SourceSummary,
+    title_of,
 )
 from gateway.common.util.filter_index import FilterIndex
 from gateway.manage.machines.former_names import by_former_name
@@ -275,6 +276,7 @@ class _Directory:
     def add_machines(self, now: int) -> None:
         """Add the clients that were not added, and those that share the login of a device."""
         for key, known in self._known.items():
+            further: list[SourceSummary] = []
             machines = machines_in(key, known) if is_not_added(key) or key in self._by_login else []
             if key in self._by_login and not all(machine.is_login for machine in machines):
                 own = [machine.client.client_id for machine in machines if machine.is_login and machine.client]
@@ -289,9 +291,12 @@ class _Directory:
                 elif machine.client is not None and not machine.is_login and machine.topics:
                     if has_problem or now - machine.client.heard < LISTED_MS:
                         source = self._listed_as(machine)
+                        further.append(source)
                         self._note_client(source, machine.client)
                         for client_id in (machine.client.client_id, machine.client.name):
                             self._by_client[machine.client.login, client_id] = source
+            if further and (record := self._records.of_login(key)) and record.is_only_a_login:
+                self._by_login[key]["machines"] = sorted({source["name"] for source in further})
 
     def _note_client(self, source: SourceSummary, client: KnownClient) -> None:
         latest = self._latest_clients.get(source["name"])
@@ -395,8 +400,9 @@ class _Directory:
         uncollected = set(self._facts["uncollected"])
         silences = {rule.name: 1000 * rule.silence for rule in self._settings.source}
         problems: dict[str | None, list[Found]] = {}
-        for found in map(catalogue.from_row, self._facts["alarms"]):
-            if found is not None and found.problem.source_state:
+        alarms = list(filter(None, map(catalogue.from_row, self._facts["alarms"])))
+        for found in alarms:
+            if found.problem.source_state:
                 problems.setdefault(found.subject, []).append(found)
         for source in self.sources:
             source["uncollected"] = [topic for topic in source["topics"] if topic in uncollected]
@@ -408,6 +414,18 @@ class _Directory:
                 source["state"] = PAUSED
             own = [found for subject in subjects_of(source) for found in problems.get(subject, ())]
             _judge(source, [*_refused(source, now), *sorted(own, key=_rank)])
+        for found in alarms:
+            for source in self._parties_to(found):
+                _add_problem(source, found)
+
+    def _parties_to(self, found: Found) -> list[SourceSummary]:
+        """Return the sender and the machines of a problem about a sender on other machines' topics."""
+        claims: Mapping[str, str] = found.fields.get("claims", {})
+        if not claims:
+            return []
+        by_topic, titles = {id(owner) for filter in claims for owner in self._owners(filter)}, set(claims.values())
+        sender = self._by_login.get(found.subject)
+        return [own for own in self.sources if own is sender or id(own) in by_topic or title_of(own) in titles]
 
     def _refusals_of(self, source: SourceSummary) -> list[RefusalRow]:
         """A failed handshake names nobody, so it counts for the offline device that has last had its address."""
@@ -465,11 +483,16 @@ def _refused(source: SourceSummary, now: int) -> list[Found]:
 def _judge(source: SourceSummary, problems: list[Found]) -> None:
     """The first problem gives a source its state, its cause and its next step."""
     if problems:
-        first = problems[0]
-        source["state"] = first.problem.source_state or REFUSED
-        source["level"] = min((found.problem.level for found in problems), key=VERDICTS.index)
-        source["cause"], source["next_step"] = first.text, first.step
-        source["reasons"] = [found.as_reason() for found in problems]
+        source["state"] = problems[0].problem.source_state or REFUSED
+    for found in problems:
+        _add_problem(source, found)
+
+
+def _add_problem(source: SourceSummary, found: Found) -> None:
+    if not source["reasons"]:
+        source["cause"], source["next_step"] = found.text, found.step
+    source["level"] = min(source["level"], found.problem.level, key=VERDICTS.index)
+    source["reasons"].append(found.as_reason())
 
 
 def _is_connected(source: SourceSummary) -> bool:

@@ -3,8 +3,8 @@
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from gateway.broker.machines.identity import OVERLAP_MS, Machine, Machines, machines_in
-from gateway.broker.machines.known_sources import NO_LOGIN, KnownSource
+from gateway.broker.machines.identity import Machine, Machines, machines_in
+from gateway.broker.machines.known_sources import NO_LOGIN, OVERLAP_MS, KnownSource
 from gateway.broker.machines.sources import ANY, common, node_of
 from gateway.broker.report.traffic_summary import Seen, topic_group
 from gateway.common.base.acl import covers

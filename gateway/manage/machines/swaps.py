@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from gateway.broker.machines.identity import OVERLAP_MS
+from gateway.broker.machines.known_sources import OVERLAP_MS
 from gateway.broker.machines.records import MachineRecord, Records, Sent
 from gateway.broker.machines.sources import ANY, node_of
 from gateway.broker.report.traffic_summary import Seen

@@ -117,7 +117,7 @@ def outlook(gateway: Gateway, name: str) -> Outlook:
     numbers = _last_numbers(gateway, parts)
     restarts = _restarts_among(gateway, parts, [number for number in numbers if number.is_named_like_counter])
     counters = _offered(gateway, numbers if restarts else _with_former_counts(gateway, rule, numbers), restarts)
-    added = None if source["input"] else merging.refused_newcomer(gateway, records, source, parts)
+    added = None if source["input"] else merging.waiting_newcomer(gateway, records, source, parts)
     return {
         "topics": [part.subject for part in parts],
         "successor": successor,
@@ -385,7 +385,7 @@ class _Machine:
         records, present = self._records, [part for part in self.parts if not part.is_former]
         if self.merged is None and self._record is not None and self._record.login:
             sending = merging.newcomer_on(records, self._record, present)
-            self.merged = sending or merging.refused_newcomer(self._gateway, records, self._source, present)
+            self.merged = sending or merging.waiting_newcomer(self._gateway, records, self._source, present)
 
     def has_new_device(self) -> bool:
         """Tell whether the present device has taken over from those that still feed the series."""

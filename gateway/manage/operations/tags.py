@@ -227,11 +227,14 @@ def _faults(tables: Iterable[EditedTable]) -> list[Fault]:
     return list(found.values())
 
 
-def _tables(gateway: Gateway, names: Sequence[str]) -> list[MachineTable]:
+def _tables(gateway: Gateway, names: Sequence[str], for_change: bool = False) -> list[MachineTable]:
+    """A change for a login that machines share goes to the table of each."""
     if not 0 < len(names) <= MACHINES_MAX:
         raise UsageError(f"expected 1 to {MACHINES_MAX} machines")
     everybody = read_overview(gateway)["sources"]
     records = functools.cache(lambda: read_records(gateway))  # only devices need them
+    if for_change:
+        names = [own for name in names for own in require_source(everybody, name).get("machines", [name])]
     sources = {source["name"]: source for source in (require_source(everybody, name) for name in names)}
     tables: list[MachineTable] = []
     for source in sources.values():
@@ -247,7 +250,7 @@ def _edited(
     gateway: Gateway, names: Sequence[str], edits: list[dict[str, Any]], file: bytes | str, replace: bool
 ) -> Iterator[EditedTable]:
     checked, first = [edit_of(given) for given in edits], None
-    for table in _tables(gateway, names):
+    for table in _tables(gateway, names, for_change=True):
         edited = EditedTable(table, first)
         if file:
             edited.load(file, replace)

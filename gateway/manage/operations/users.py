@@ -23,6 +23,7 @@ from gateway.manage.access.endpoint import endpoint
 from gateway.manage.access.first_password import warning_of_lockout
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import operation
+lazy from gateway.manage.machines.machine_rows import drop_former_login
 lazy from gateway.manage.machines.source_lookup import machines_on_login, read_facts, renamed_to, require_no_plc
 lazy from gateway.manage.operations import certificates
 
@@ -86,7 +87,7 @@ def add(
     With `generate`, the gateway creates the password and returns it once. Such a password is much cheaper to verify.
     An admin or operator needs a password of at least 8 characters. With `new`, a name that exists is refused.
     """
-    if (login := _login_of(gateway, name)) != name:
+    if (login := login_of(gateway, name)) != name:
         raise UsageError(f"{name}: the source with the login {login} has this name: expected that login or a new name")
     access = Access(gateway.settings.access_file)
     if name not in Passwords(gateway.settings.passwords).names() and name not in access.roles:
@@ -117,7 +118,7 @@ def _require_no_plc(gateway: Gateway, name: str) -> None:
 def machines(gateway: Gateway, name: str) -> list[str]:
     """Name the machines that share a device's login, and that its removal would cut off."""
     try:
-        return machines_on_login(gateway, _login_of(gateway, name))
+        return machines_on_login(gateway, login_of(gateway, name))
     except NoAnswerError, RefusedError:  # that must not keep anybody from removing a user
         return []
 
@@ -141,7 +142,7 @@ def _tell_of_claimed_topics(gateway: Gateway, login: str) -> None:
 @operation("POST", "/users/set", ADMIN)
 def set_(gateway: Gateway, name: str, password: str = "", role: str | None = None, generate: bool = False) -> AddedUser:
     """Change the password or the role of a user who exists. Arguments are as for adding."""
-    name = _login_of(gateway, name)
+    name = login_of(gateway, name)
     if all(row["user"] != name for row in list_.function(gateway)):
         raise UsageError(f"{name}: no such user")
     if password or generate:
@@ -181,10 +182,10 @@ def address(gateway: Gateway) -> ClientEndpoint:
 
 @operation("DELETE", "/users", ADMIN)
 def remove(gateway: Gateway, name: str) -> RemovedUser:
-    """Remove a user, close its connections, and revoke its tokens and certificates. Return its persistent sessions,
-    which keep their queues.
+    """Remove a user with all that allows it something, close its connections, and revoke its tokens and certificates.
+    Return its persistent sessions, which keep their queues.
     """
-    name = _login_of(gateway, name)
+    name = login_of(gateway, name)
     passwords, access = _passwords(gateway), Access(gateway.settings.access_file)
     _keep_an_admin(gateway, access, {name})
     _revoke_credentials(gateway, name)  # first: they would return with a new user of this name
@@ -194,15 +195,17 @@ def remove(gateway: Gateway, name: str) -> RemovedUser:
         with access.change():
             access.set_role(name, "")
             access.removed.add(name)
+            access.rules = [rule for rule in access.rules if not (rule.allow and rule.username == name)]
     finally:
         gateway.reload_users()  # the password is gone in any case
+    drop_former_login(gateway, name)
     return {"user": name, "removed": True, "sessions": _persistent_sessions(gateway, name)}
 
 
 @operation("POST", "/users/role", ADMIN)
 def set_role(gateway: Gateway, name: str, role: str) -> UserRole:
     """Set the role of a password or certificate user; "none" removes it."""
-    name = _login_of(gateway, name)
+    name = login_of(gateway, name)
     _check_password(gateway, name, role, "")
     _set_role(gateway, name, role)
     setup_code.end_if_spent(Passwords(gateway.settings.passwords), Access(gateway.settings.access_file))
@@ -222,7 +225,7 @@ def ban(gateway: Gateway, name: str = "", client_id: str = "", address: str = ""
     """Ban one of a user, a client id and an address, and disconnect matching clients. A banned user also loses the
     web UI, the API and its tokens.
     """
-    banned, access = _ban(_login_of(gateway, name), client_id, address), Access(gateway.settings.access_file)
+    banned, access = _ban(login_of(gateway, name), client_id, address), Access(gateway.settings.access_file)
     if name:
         _keep_an_admin(gateway, access, {admin for admin in access.admins if matches(admin, banned.value)})
     with access.change():
@@ -237,7 +240,7 @@ def unban(gateway: Gateway, name: str = "", client_id: str = "", address: str = 
     """Remove a manual or flapping ban."""
     banned, access = _ban(name, client_id, address), Access(gateway.settings.access_file)
     if banned not in access.bans:
-        banned = _ban(_login_of(gateway, name), client_id, address)
+        banned = _ban(login_of(gateway, name), client_id, address)
     lifted = any(row["client_id"] == client_id for row in _flapping(gateway))
     if lifted:
         gateway.ask(commands.unban, client_id=client_id)
@@ -250,7 +253,7 @@ def unban(gateway: Gateway, name: str = "", client_id: str = "", address: str = 
     return {banned.kind: banned.value, "banned": False}
 
 
-def _login_of(gateway: Gateway, name: str) -> str:
+def login_of(gateway: Gateway, name: str) -> str:
     """Return the login of the device that was renamed to ``name``, or else ``name``. An existing user comes first."""
     settings = gateway.settings
     if not name or name in Passwords(settings.passwords).names() or name in Access(settings.access_file).roles:

@@ -1,10 +1,12 @@
 """The forms that rename, replace and retire a source, that set its topics, and that remove abandoned sessions."""
 
+from collections.abc import Sequence
 from typing import Final
 
 from gateway.broker.machines.sources import node_of
 from gateway.common.base.destinations import refused_queue_of_sender
 from gateway.common.base.wording import first_few
+from gateway.common.status.sources import TO_BOTH, TO_OWNER, TO_SENDER
 from gateway.common.util.units import count
 from gateway.manage.operations import inputs, replacement, senders, sessions, source_changes, source_topics, sources
 from gateway.manage.wording.login_text import cut_off_text
@@ -14,6 +16,11 @@ from gateway.web.forms.resend_offers import as_note, resend_link
 from gateway.web.render import Values
 
 _KINDS: Final = (("topic", "An MQTT device"), ("node", "A Sparkplug node"), ("address", "A PLC"))
+_ASSIGNEES: Final = (
+    (TO_OWNER, "Their machine: the sender has made a mistake"),
+    (TO_SENDER, "The sender: move them, with all their rows"),
+    (TO_BOTH, "Both: put each login before the names of its values"),
+)
 _BY_MQTT: Final = "kind=topic|node"
 _TOPICS_NAMED: Final = 5
 _ONE_TOPIC: Final = "Such as meters/SN2002/#. One topic is enough: its others move likewise. Empty if it stays."
@@ -39,11 +46,29 @@ async def _renamed(_: Job, renamed: dict[str, str]) -> Content:
 
 
 async def _refused_topics(job: Job) -> Content:
-    sender = row_named(await job.run(senders.refused), job.name, "login with refused messages", "login")
-    table = Table("Refused topics", ("Filter", "Belongs to"), list(sender["claims"].items()))
+    refused, visited = await job.run(senders.refused), await job.run(senders.visited, name=job.name)
+    if visited and all(row["login"] != job.name for row in refused):
+        return _claims(visited)
+    sender = row_named(refused, job.name, "login with refused messages", "login")
     queue = link("Show or delete the refused messages", "/dead-letters", id=refused_queue_of_sender(job.name))
     notes = [Note(f"Messages that are kept: {count(sender['messages'])}.")]
-    return Content(notes, tables=[table], links=[queue], values={"topics": list(sender["claims"])})
+    return _claims(sender["claims"] | visited, notes, [queue])
+
+
+async def _visited_topics(job: Job) -> Content:
+    visited = await job.run(senders.visited, name=job.name)
+    if not visited:
+        return Content([Note(f"{job.name} is no second sender on another machine's topic.")])
+    links = [
+        link(f"It is the new device of {machine}", "/sources/replace", name=machine, added=job.name)
+        for machine in sorted(set(visited.values()))[:_TOPICS_NAMED]
+    ]
+    return _claims(visited, links=[link("It is a hub", "/sources/allow", name=job.name), *links])
+
+
+def _claims(claims: dict[str, str], notes: Sequence[Note] = (), links: Sequence[Link] = ()) -> Content:
+    table = Table("Topics of other machines", ("Filter", "Belongs to"), list(claims.items()))
+    return Content(notes, tables=[table], links=links, values={"topics": list(claims)})
 
 
 async def _delivered(_: Job, allowed: senders.Allowed) -> Content:
@@ -65,9 +90,7 @@ async def _present_device(job: Job) -> Content:
     if successor := outlook["successor"]:
         notes.append(Note(f"A similar device has begun to send. If that is the new device, enter {successor}"))
     if outlook["added"]:
-        notes.append(
-            Note(f"The login {outlook['added']} is refused on its topics. It is entered below as the new device.")
-        )
+        notes.append(Note(f"The login {outlook['added']} sends on its topics. It is entered below as the new device."))
     counters = [f"{counter['name']} ({counter['last']} on {counter['topic']})" for counter in outlook["counters"]]
     listed = first_few(counters, _TOPICS_NAMED)
     if outlook["restarted"]:
@@ -77,7 +100,7 @@ async def _present_device(job: Job) -> Content:
     elif counters:
         notes.append(Note(f"{_NOT_FALLEN.format(kind=kind)} {_ENTER_COUNTER[kind]}: {listed}."))
     values["counters"] = outlook["restarted"] or values["counters"]
-    return Content(notes, values=values | {"kind": kind, "added": outlook["added"] or None})
+    return Content(notes, values=values | {"kind": kind, "added": job.query.get("added") or outlook["added"] or None})
 
 
 async def _replaced(_: Job, replaced: replacement.Replaced) -> Content:
@@ -216,6 +239,19 @@ FORMS: Final = (
         button="Allow and deliver",
         done="{name} is allowed.",
         result=_delivered,
+    ),
+    Form(
+        path="/sources/assign",
+        title="Whose topics does {name} publish on?",
+        lead="Until you decide, they stay with their machine, and the values of a second login there are uncertain.",
+        operation=senders.assign,
+        load=_visited_topics,
+        fields=(
+            Field("topics", "Topics", LINES, "One on each line.", required=True),
+            Field("to", "They belong to", CHOICE, preset=TO_OWNER, options=_ASSIGNEES),
+        ),
+        button="Assign the topics",
+        done="The topics are assigned.",
     ),
     Form(
         path="/sources/ignore",

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from gateway.broker.machines.sources import node_of
+from gateway.common.problems.catalogue import FOREIGN_SENDER
 from gateway.common.status.report import GapRow, InterruptionRow
 from gateway.common.status.sources import ClientRow, SourceDetails, SourceSummary, StoppedField
 from gateway.common.status.sparkplug import Measured
@@ -70,12 +71,14 @@ def facts(source: SourceSummary, row: Row, details: SourceDetails, now: int) -> 
         ("messages", f"{row.rate}, {messages}" if row.rate else messages),
         ("destinations", "" if details["destinations"] else "none"),  # each has a band
         ("address", row.detail) if source["input"] else ("login", source["login"] or ""),
+        ("machines", ", ".join(source.get("machines", ()))),
         *(fact for fact in row.facts if fact[0] != "topic"),  # the topics are listed anyway
     ]
     if expires := source["certificate_expires"]:
         pairs.append(("certificate", f"{'expires' if expires > now else 'expired'} on {times.local(expires):%Y-%m-%d}"))
     uncollected = set(source["uncollected"])
     topics = sorted(source["topics"], key=lambda topic: topic not in uncollected)[:SHOWN_MAX]
+    kept = [Entry(reason["text"], "") for reason in source["reasons"] if reason["code"] == FOREIGN_SENDER.code]
     return {
         "source": source,
         "kind": row.kind,
@@ -85,7 +88,7 @@ def facts(source: SourceSummary, row: Row, details: SourceDetails, now: int) -> 
         ],
         "stopped": [_stopped_entry(source, field) for field in details.get("stopped_fields", [])[:SHOWN_MAX]],
         "clients": [_client_entry(client) for client in source["clients"][:SHOWN_MAX] if not source["input"]],
-        "refusals": [refusal_entry(refusal, now) for refusal in source["refusals"][:SHOWN_MAX]],
+        "refusals": [*kept, *(refusal_entry(refusal, now) for refusal in source["refusals"])][:SHOWN_MAX],
     }
 
 

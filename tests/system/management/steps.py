@@ -177,6 +177,14 @@ def _send_as_lathe(operator):
         wire.publish_done("lathe/speed", b"1")
 
 
+def _send_as_saw(operator):
+    for login in ("saw", "drill"):
+        operator.run(f"user add {login} --password-file -", PASSWORD.encode())
+        with operator.connect(login, login) as wire:
+            wire.publish_done("line/data/saw", b"1")
+        operator.run("source list")  # the gateway learns who has sent
+
+
 def _drop_first_message(operator, line):
     (first,) = json.loads(operator.run("queue peek historian -n 1 --json"))
     return _confirmed(operator, re.sub(r"--position \d+", f"--position {first['position']}", line))
@@ -286,5 +294,6 @@ TRIALS = (
     Trial("sparkplug upgrade", "Plant/press: ", codes=(1,)),
     Trial("queue drop --refused hub", ends="foreign_sender", before=_send_as_lathe, typed=_confirmed),
     Trial("source allow hub", ends="foreign_sender", before=_send_as_lathe),
+    Trial("source assign drill", ends="second_sender", before=_send_as_saw),
     Trial("source replace press --counter", sets="energy,5000", before=_replace_meter, words={"press": "meter"}),
 )

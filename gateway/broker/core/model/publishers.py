@@ -26,7 +26,7 @@ class TopicCounts:
         self.peer = ""  # of its latest connection
         self.is_added: bool = False  # its login is that of a device or an input
         self.is_line: bool = False  # it is an admitted line's uplink, and so no machine
-        self.is_declared: bool = False  # it has published on a topic of a declared source
+        self.is_declared: bool = False  # it has published on a topic of a declared source or of a device
         self.by_topic: dict[str, int] = {}
 
     def add(self, topic: str, packet: Publish) -> None:
@@ -55,6 +55,7 @@ class Publishers:
     def __init__(self) -> None:
         self.expects_destinations: bool = False  # False on a plain broker, whose subscribers are its purpose
         self.wanted: set[str] = set()  # the topics of which the alarms need a payload
+        self.owners: dict[str, str] = {}  # by topic or node: the login that it belongs to; "" = it is to be shared
         self.certificates: dict[str, Presented] = {}  # by user
         self._active: list[TopicCounts] = []  # those that have topics
         self._by_client: dict[str, TopicCounts] = {}  # the latest of these, by client id

@@ -3,6 +3,9 @@
 The settings and the logins say who owns a topic (``core.limits.owners``), so routes can cache that decision. A
 Sparkplug node that nobody owns in that way belongs to the login under which it is online, which can change with any
 message. An ACL rule can lift both limits (``Permissions.lifts``).
+
+A topic also belongs to the device that has made it its own by sending (``core.publishers.owners``). That refuses
+nobody, but another sender's values there are uncertain.
 """
 
 from gateway.broker.core.model.broker_state import Core
@@ -12,7 +15,7 @@ from gateway.broker.core.model.sparkplug_nodes import Node
 from gateway.common.base.acl import ANONYMOUS, Permissions
 from gateway.common.base.commands import is_command
 from gateway.common.base.identity import UNVERIFIED
-from gateway.common.base.owners import Claim
+from gateway.common.base.owners import Claim, is_named_in
 
 
 def claim_to_node(core: Core, permissions: Permissions | None, node: Node, topic: str) -> Claim | None:
@@ -53,7 +56,27 @@ def acting_login(core: Core, permissions: Permissions | None, user: str, topic: 
     if len(permissions.lifted_claims) == 0 and len(permissions.beyond_role.writable) == 0:
         return user
     claim = core.limits.owners.claim_against(permissions.login, topic)
-    return user if claim is None else claim.login
+    if claim is not None:
+        return claim.login
+    is_allowed = topic in permissions.lifted_claims
+    return (machine_login(core, user, topic) or user) if is_allowed else user
+
+
+def machine_login(core: Core, sender: str, topic: str) -> str:
+    """Return the login of the machine to which a topic belongs, or "". Of a machine's logins, that is the sender's."""
+    owner = core.publishers.owners.get(topic)
+    if owner is not None and (owner == sender or owner == ""):
+        return owner
+    if core.limits.owners.is_declared_for(sender, topic):
+        return sender
+    if owner is not None and is_added(core, owner):
+        return owner
+    return sender if is_named_in(sender, topic) and is_added(core, sender) else ""
+
+
+def is_added(core: Core, login: str) -> bool:
+    users = core.limits.users
+    return login in users.devices or login in users.inputs
 
 
 def has_device_rights(session: Session) -> bool:

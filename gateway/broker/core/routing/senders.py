@@ -19,14 +19,15 @@ VIEWER_RATIO: Final = 2  # a viewer receives more than so many messages for each
 def identify_source(core: Core, session: Session, peer: str, topic: str, is_new_topic: bool) -> None:
     """Decide whether a client's messages are counted, and kept by the history even if no destination takes them.
 
-    That holds for a device and an input, and for any client from its first message on a declared source's topic. For
-    any other client, it holds while it publishes on a topic that nobody collects.
+    That holds for a device and an input, and for any client from its first message on a declared source's or a
+    device's topic. For any other client, it holds while it publishes on a topic that nobody collects.
     """
     users = users_of(core.limits, session.realm)
     is_added = session.user in users.devices or users.input_topic(session.user, session.auth_method) != ""
     before = session.topic_counts
     was_declared = before is not None and before.is_declared
-    is_declared = not is_added and (was_declared or core.outcomes.traffic.is_expected(topic))
+    is_owned = source_name(topic) in core.publishers.owners
+    is_declared = not is_added and (was_declared or is_owned or core.outcomes.traffic.is_expected(topic))
     if is_added or is_declared or _sends_uncollected(core, session, topic):
         counts = _counts_of(core, session, peer)
         counts.is_added = is_added

@@ -11,7 +11,7 @@ from mypy_extensions import i64
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import SYNCHRONISED, Message
 from gateway.broker.core.model.session import Connection, Route
-from gateway.broker.core.outbound.ownership import acting_login
+from gateway.broker.core.outbound.ownership import acting_login, machine_login
 from gateway.broker.features.conversion.plain_values import is_decoded_topic, plain_reading, put_rows
 from gateway.broker.features.conversion.state import ConversionState, conversion_of
 from gateway.common.base.carried_decisions import encode_hints, ends_in
@@ -50,8 +50,7 @@ class _SharedArrival(Arrival):
         return reading
 
     def machine_login(self) -> str:
-        logins = [claim.login for claim in self._core.limits.owners.declared(self.topic)]
-        return self.login if self.login in logins else next(iter(logins), "")
+        return machine_login(self._core, self.login, self.topic)
 
     def stored_name(self, name: str) -> str:
         tags = self._core.limits.source_options.tags_for(self.topic)

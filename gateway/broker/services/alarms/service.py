@@ -327,7 +327,7 @@ class Alarms(Service):
         found = [*self._of_delivery, *faults.of_webhook(self._webhook_status()), *self._survey.found(now)]
         found += faults.of_channels(self._channels.status())
         found += self._nodes_still_without_birth(now)
-        found += foreign_senders.found(self._turn.router.port(ForeignPort).senders())
+        found += foreign_senders.refused(self._turn.router.port(ForeignPort).senders())
         found += collector_queues.undrained(settings.collector, own, self._left_out())
         found += collector_queues.replaced(self._turn.router.port(SourcePort).take_replacements())
         if self._added is not None:
@@ -335,6 +335,7 @@ class Alarms(Service):
             self._pauses.learn(self._added.known, self.context.utc())
             self._pauses.learn_clients(self._added.machines, self.context.utc())
             yield from self._added.judge(self._pauses)
+            found += foreign_senders.passed_on(self._added.owners.visits(self.context.utc()), self._added.records)
         if recorder is not None:
             self._pauses.record(recorder, self.context.utc())
         if self._sources is not None:

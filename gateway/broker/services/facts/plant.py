@@ -27,7 +27,7 @@ async def machines_by_filter(records: Records, decoded_prefix: str) -> dict[str,
     for count, sent in enumerate(list(records.sent_within(ANY)), 1):
         reported = records.names.names_of(sent.topic)
         name = reported[0] if len(reported) == 1 else records.owner_of(sent).name
-        names[sent.topic] = common_names.get(name, name)
+        names.setdefault(sent.topic, common_names.get(name, name))
         if count % TOPICS_AT_ONCE == 0:
             await asyncio.sleep(0)
     for part, owner in records.owned_around(ANY):

@@ -15,8 +15,16 @@ from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.publishers import Presented
 from gateway.broker.features.source_port import SourcePort
-from gateway.broker.machines.identity import OVERLAP_MS, Machine, Machines, machines_in
-from gateway.broker.machines.known_sources import NO_LOGIN, KnownSource, KnownTopic, Move, is_not_added
+from gateway.broker.machines.identity import Machine, Machines, machines_in
+from gateway.broker.machines.known_sources import (
+    NO_LOGIN,
+    OVERLAP_MS,
+    KnownSource,
+    KnownTopic,
+    Move,
+    is_not_added,
+    source_in_use,
+)
 from gateway.broker.machines.records import Records
 from gateway.broker.machines.sources import node_of, topics_text
 from gateway.broker.report.recorder import Recorder
@@ -59,7 +67,7 @@ class AddedSources:
         self._port = context.turn.router.port(SourcePort)
         self._moves = moves.MoveWatch(recorder, takers)
         self._topics = KnownTopics(context, recorder, takers, self._moves)
-        self.known = self._topics.known
+        self.known, self.owners = self._topics.known, self._topics.owners
         self.lost_since: dict[str, int] = {}  # by topic, as of the last check
         self._lost: dict[str, dict[str, KnownTopic]] = {}  # by the machine's name, without inputs and declared sources
         self._shared_logins: dict[str, str] = {}  # of those machines, if other clients use their login too
@@ -371,9 +379,7 @@ class AddedSources:
         return list(dict.fromkeys([*ignored, *(name for name in topics if name in moved)]))
 
     def rename(self, login: str, name: str) -> None:
-        if login not in self.known or self.known[login].retired:
-            self.known[login] = KnownSource()
-        self.known[login].name = name
+        source_in_use(self.known, login).name = name
         self._topics.write(login)
 
     def names(self, with_records: bool = False) -> dict[str, str]:

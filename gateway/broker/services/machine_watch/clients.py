@@ -12,9 +12,9 @@ from typing import Final, NamedTuple, final
 from gateway.broker.core.model.publishers import TopicCounts
 from gateway.broker.core.model.traffic import NAME_CHARS_MAX
 from gateway.broker.features.source_port import SourcePort
-from gateway.broker.machines.identity import OVERLAP_MS
 from gateway.broker.machines.known_sources import (
     CLIENT_PREFIX,
+    OVERLAP_MS,
     UNKNOWN_CLIENT,
     KnownClient,
     KnownSource,

@@ -5,6 +5,7 @@ A device or an input is stored under its login, and any other client or node und
 
 import math
 from collections.abc import Container, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.publishers import TopicCounts
@@ -22,6 +23,7 @@ from gateway.broker.machines.known_sources import (
     KnownTopic,
     is_not_added,
     machine_in,
+    source_in_use,
     stored_sources,
 )
 from gateway.broker.machines.sources import ANY, node_of
@@ -31,6 +33,7 @@ from gateway.broker.services.machine_watch import lost_topics
 from gateway.broker.services.machine_watch.clients import ABSENT_MS, ClientPlace, Clients
 from gateway.broker.services.machine_watch.moves import MoveWatch
 from gateway.broker.services.machine_watch.takers import Takers
+from gateway.broker.services.machine_watch.topic_owners import TopicOwners
 from gateway.common.base.acl import covers
 from gateway.common.settings.groups.input import USER_PREFIX
 
@@ -49,6 +52,7 @@ SAVE_MS: Final = 600_000  # between two writes of new topics or of missed messag
 REFRESH_MS: Final = 86_400_000  # and of the times alone
 STEP: Final = 500  # topics between two pauses for traffic
 CLIENT_WORK: Final = 3  # a client counts as so many topics
+SETTLE_WORK: Final = 10  # and so does the search for a topic's other senders
 
 
 class _Heard(NamedTuple):
@@ -78,6 +82,10 @@ class KnownTopics:
         self._saved_at = {key: self._started for key in self.known if is_not_added(key)}
         self._save_at: dict[str, int] = {}
         self._offset_ms = recorder.offset_ms()
+        save = partial(self.save_within, interval_ms=SAVE_MS)
+        self.owners = TopicOwners(self.known, self._port, save, self._remove_topics)
+        # By login and topic: whether it was just sent. An earlier release has not stored the owners.
+        self._unsettled = {(key, name): False for key, source in self.known.items() for name in source.topics}
 
     # Learning
 
@@ -97,21 +105,43 @@ class KnownTopics:
                 if (name := source_name(topic))
             ]
             work += CLIENT_WORK
-            for _ in self._learn_added(counts, heard) if counts.is_added else self._learn_other(counts, heard):
+            for _ in self._learn(counts, heard):
                 work += 1
                 if work >= STEP:
                     work = 0
                     yield
+        yield from self._settle_owners()
         for client_id, at in self.clients.returns(self._recorder.clients_cut_off()).items():
             self._recorder.client_replaced(client_id, at)
         self._recorder.follow_nameless(self._port.has_assigned_id)
 
+    def _learn(self, counts: TopicCounts, heard: list[_Heard]) -> Iterator[None]:
+        """What a client sends on another machine's topics counts for that machine. Yields after each topic."""
+        own = []
+        for one in heard:
+            owner = counts.login if counts.is_line else self.owners.counts_for(counts.login, one.name)
+            if owner == counts.login:
+                own.append(one)
+            else:
+                source_in_use(self.known, owner)
+                self._note(ClientPlace(owner, UNKNOWN_CLIENT), one)
+                self.owners.note_visit(owner, one.name, counts.login, one.now)
+                self.save_within(owner, REFRESH_MS)
+                yield
+        yield from self._learn_added(counts, own) if counts.is_added else self._learn_other(counts, own)
+
+    def _settle_owners(self) -> Iterator[None]:
+        """It follows all clients of a look, so that those that begin together share their topic."""
+        unsettled, self._unsettled = self._unsettled, {}
+        for number, ((login, name), was_just_sent) in enumerate(unsettled.items(), 1):
+            self.owners.settle(login, name, self._context.utc(), was_just_sent)
+            if number % (STEP // SETTLE_WORK) == 0:
+                yield
+
     def _learn_added(self, counts: TopicCounts, heard: list[_Heard]) -> Iterator[None]:
         """Yields after each topic."""
         login = counts.login
-        source = self.known.get(login)
-        if source is None or source.retired:
-            source = self.known[login] = KnownSource()
+        source = source_in_use(self.known, login)
         source.host = counts.peer.rpartition(":")[0]
         self.save_within(login, REFRESH_MS)
         if not heard:
@@ -127,6 +157,8 @@ class KnownTopics:
             self._moves.begin(source, place.number, new_topics, since, now)
         for one in heard:
             self._note(place, one)
+            if self._port.publishers.owners.get(one.name) != login:
+                self._unsettled[login, one.name] = True
             yield
 
     def _learn_other(self, counts: TopicCounts, heard: list[_Heard]) -> Iterator[None]:
@@ -349,14 +381,19 @@ class KnownTopics:
         with_topics = {topic.client for topic in source.topics.values()}
         source.clients = {number: client for number, client in source.clients.items() if number in with_topics}
 
-    def _remove_topics(self, key: str, names: list[str]) -> None:
-        """A source that was not added goes with its last topic."""
+    def _forget_topics(self, key: str, names: list[str]) -> None:
         source = self.known[key]
         for name in names:
             del source.topics[name]
+            if self._port.publishers.owners.get(name) == key:
+                del self._port.publishers.owners[name]
             if self.clients.owners.get(name) == key:
                 del self.clients.owners[name]
-        if not source.topics and is_not_added(key):
+
+    def _remove_topics(self, key: str, names: list[str]) -> None:
+        """A source that was not added goes with its last topic."""
+        self._forget_topics(key, names)
+        if not self.known[key].topics and is_not_added(key):
             del self.known[key]
             self._save_at.pop(key, None)
             if self._saved_at.pop(key, None) is not None:
@@ -376,6 +413,7 @@ class KnownTopics:
                     self._remove_topics(other, list(machine.topics))
         self.known[key] = KnownSource(name, "", now, {filter: KnownTopic(now, now) for filter in filters})
         self.write(key)
+        self.owners.tell_core()
         gone = [other for other in self.known if other != NO_LOGIN and not self._port.is_added(other)]
         gone = [other for other in gone if not is_not_added(other)]
         for other in sorted(gone, key=lambda other: self.known[other].retired)[:-RETIRED_MAX]:
@@ -409,7 +447,9 @@ class KnownTopics:
         self._saved_at[key] = self._context.turn.now()
         if source is not None and not is_not_added(key):
             latest = max((topic.last for topic in source.topics.values()), default=0)
-            source.topics = {name: topic for name, topic in source.topics.items() if latest - topic.last < FORGET_MS}
+            self._forget_topics(
+                key, [name for name, topic in source.topics.items() if latest - topic.last >= FORGET_MS]
+            )
         self.keep(SOURCE_PREFIX + key, None if source is None else source.pack())
 
     def keep(self, key: str, text: str | None) -> None:

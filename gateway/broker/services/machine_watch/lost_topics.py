@@ -3,8 +3,7 @@
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from gateway.broker.machines.identity import OVERLAP_MS
-from gateway.broker.machines.known_sources import KnownTopic, Move
+from gateway.broker.machines.known_sources import OVERLAP_MS, KnownTopic, Move
 
 GRACE_MS: Final = 30_000  # for the other topics of a device to be heard
 PAUSES: Final = 3  # a topic that has missed so many of its messages has stopped

@@ -1,4 +1,4 @@
-"""The control commands that list, rename and retire sources. They raise CommandError."""
+"""The control commands that list, rename and retire sources, and assign their topics. They raise CommandError."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -14,9 +14,10 @@ from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request
 from gateway.broker.services.machine_watch import moves
 from gateway.broker.services.machine_watch.added_sources import AddedSources
+from gateway.broker.services.machine_watch.known_topics import SAVE_MS
 from gateway.common.control import commands
 from gateway.common.status.alarms import AlarmRow
-from gateway.common.status.sources import Removals
+from gateway.common.status.sources import TO_BOTH, TO_SENDER, Removals
 from gateway.common.util.filter_index import index_of
 
 LIVE_MS: Final = 10_000  # a queue that is younger holds only live traffic
@@ -31,6 +32,8 @@ def answer(
         return _facts(context, added, alarms())
     if name == commands.source_topics:
         return owned_topics(added.present_records(), _texts(request, "filters"))
+    if name == commands.source_visits:
+        return added.owners.visits(context.utc())
     if context.turn.router.port(OutcomePort).store_fails():
         raise CommandError("the disk cannot be written: forebay status shows why")
     login = _text(request, "user")
@@ -39,7 +42,29 @@ def answer(
     if name == commands.source_rename:
         added.rename(login, _text(request, "name"))
         return context.recorder and context.recorder.commit()
+    if name == commands.source_assign:
+        _assign(context, added, login, _texts(request, "topics"), _text(request, "to"))
+        return context.recorder and context.recorder.commit()
     return _retire(context, added, login, request)
+
+
+def _assign(context: Context, added: AddedSources, login: str, topics: list[str], to: str) -> None:
+    port = context.turn.router.port(SourcePort)
+    if to == TO_SENDER and not port.is_added(login):
+        raise CommandError(f"{login}: only a login with the role device can have a topic")
+    for topic in topics if to == TO_SENDER else ():
+        if claimant := port.claimant(login, topic):
+            raise CommandError(
+                f"{topic} belongs to {claimant} by its settings or its name: replace that device instead"
+            )
+    for topic in topics:
+        if to == TO_SENDER:
+            added.owners.move(login, topic, context.utc())
+        elif to == TO_BOTH:
+            added.owners.share(login, topic)
+        else:
+            added.owners.end_visit(login, topic)
+    added.save(context.turn.now() + SAVE_MS)
 
 
 def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dict[str, object]:

@@ -1,4 +1,4 @@
-"""Sources that are silent, or that no destination collects."""
+"""Sources that are silent, that no destination collects, or whose topics have a second sender."""
 
 from typing import Final
 
@@ -118,6 +118,23 @@ DEVICE_MOVED: Final = DEVICE_UNCOLLECTED.variant(
     begins="a [device](monitoring.md#sources) has moved to a topic that one of its destinations does not take",
     link=Link("Show the source", "/source?name={subject}", "Add that topic there. A resend then fills the gap."),
     machine_fault=Fault("has moved to a topic that is not collected", "have moved to topics that are not collected"),
+)
+SECOND_SENDER: Final = Problem(
+    name="second_sender",
+    summary="{subject} publishes on the topics of {other} ({topic})",
+    message="{subject} publishes on the topics of {other} ({topic}); its values go into that machine's series",
+    step="if that is a mistake, correct its topics, and run `forebay source assign {arg} --to owner`. If the topics "
+    "are now its own: `forebay source assign {arg} --to sender`",
+    ends="a day after its last such message, or when its topics are assigned, or it is allowed as a hub",
+    begins="a second login publishes on [a device's own topic](monitoring.md#a-topic-stays-with-its-machine)",
+    recovery="{subject} no longer counts as a sender on the topics of other machines",
+    link=Link(
+        "Say whose topics they are",
+        "/sources/assign?name={subject}",
+        "If that is a mistake, correct its topics. Otherwise move the topics to it, or allow it as a hub.",
+        True,
+    ),
+    guide="connect/mqtt-device.md#two-machines-on-one-topic",
 )
 NOTHING_COLLECTED: Final = Problem(
     name="nothing_collected",

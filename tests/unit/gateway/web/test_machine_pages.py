@@ -1,5 +1,13 @@
-"""A PLC's page and its table of tags."""
+"""A machine's page and its table of tags."""
 
+import json
+
+import pytest
+
+from gateway.broker.machines.known_sources import KnownClient, KnownSource, KnownTopic
+from gateway.broker.services.alarms import foreign_senders
+from gateway.common.settings.table import SettingsOrigins, load
+from gateway.common.util.times import utc_ms
 from gateway.manage.machines.source_directory import NO_FACTS
 from tests.unit.gateway.web.rig import rig as rig
 
@@ -38,3 +46,31 @@ async def test_page_tells_of_the_values_that_a_node_has_lost_in_its_probe(rig):
     rig.answers |= {"traffic": {"rows": []}, "sparkplug_nodes": [{"measured": {"lost": 30, "dead_link_lost": 11}}]}
     text = (await rig.get("/source?name=saw")).text
     assert "lost 41 values" in text and "No gap in seven days" not in text
+
+
+def add_devices(rig, *logins, **facts):
+    with load(SettingsOrigins(None, (f"data_dir={rig.config.parent}",)), {}).access_file.open("a") as file:
+        file.writelines(f'{login} = "device"\n' for login in logins)
+    rig.answers |= {"source_facts": NO_FACTS | facts, "traffic": {"rows": []}}
+
+
+@pytest.mark.parametrize("name", ["hub", "pump"])
+async def test_pages_of_both_machines_show_a_refusal_and_offer_the_allowance(rig, name):
+    sender = {"login": "hub", "messages": 1, "claims": {"plant/pump/#": "pump"}}
+    add_devices(rig, "hub", "pump", "saw", alarms=[found.as_row() for found in foreign_senders.refused([sender])])
+    text = (await rig.get(f"/source?name={name}")).text
+    assert "hub publishes on the topics of pump" in text and "None in 24 hours" not in text
+    assert 'href="/sources/allow?name=hub"' in text
+    assert "hub publishes" not in (await rig.get("/source?name=saw")).text
+
+
+async def test_login_that_machines_share_is_not_listed_as_a_machine(rig):
+    now, known = utc_ms(), KnownSource()
+    for number in (1, 2):
+        known.topics[f"tele/plug{number}"] = KnownTopic(now - 60_000, now, client=number)
+        known.clients[number] = KnownClient(f"plug{number}", "plugs", f"plug{number}", now - 60_000, now)
+    add_devices(rig, "plugs", known=[("source plugs", known.pack())])
+    [group] = json.loads((await rig.get("/machines.json")).text)
+    assert [machine["name"] for machine in group["machines"]] == ["plug1", "plug2"]
+    text = (await rig.get("/source?name=plugs")).text
+    assert "plug1, plug2" in text and "Edit the tags" not in text

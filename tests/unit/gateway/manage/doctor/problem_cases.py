@@ -254,6 +254,18 @@ def device_moved(plant):
     return lambda: send("line/scale")
 
 
+def second_sender(plant):
+    plant.declare(**NEW)
+    historian = plant.subscriber()
+    plant.b.limits.users.devices = {"saw", "drill"}
+    plant.b.limits.users.passwords = {"historian", "saw", "drill"}
+    for login in ("saw", "drill"):
+        plant.step(5000)
+        TimedClient(plant.b, login, user=login).publish("line/data/saw", b"1", 1)
+        plant.drain(historian)
+    return lambda: plant.alarms.command("source_assign", {"user": "drill", "topics": ["line/data/saw"], "to": "owner"})
+
+
 def collector_buffer_filling(plant):
     plant.b.limits.client_types = [ClientRule("historian", "", True, max_bytes=10_000)]
     plant.declare(**NEW)
@@ -420,10 +432,12 @@ CASES = {
     "payload_unreadable": values(lambda utc: "182,5"),
     "payload_lost": payload_lost,
     "values_uncertain": values_uncertain,
+    "devices_in_doubt": devices_in_doubt,
     "table_covers_other": of_table(
         catalogue.TABLE_COVERS_OTHER, other="oven", topic="line/oven", name="press", machine="press"
     ),
     "foreign_sender": foreign_sender,
+    "second_sender": second_sender,
     "count_restarted": of_table(catalogue.COUNT_RESTARTED, names="total", name="total", counter="total"),
     "named_field_stopped": of_table(catalogue.NAMED_FIELD_STOPPED, names="Pressure"),
     "number_became_text": values(lambda utc: '{"temp": "182.5 C"}'),

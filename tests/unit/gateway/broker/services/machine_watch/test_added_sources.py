@@ -41,6 +41,9 @@ class Device:
         sources = SimpleNamespace(
             publishers=self.publishers,
             is_added=lambda login: login == "plc",
+            machine_login=lambda sender, topic: self.publishers.owners[topic],
+            is_declared_for=lambda login, topic: False,
+            claimant=lambda login, topic: "",
             is_command=lambda client_id, topic: topic in self.read,
             is_connected=lambda client_id: client_id == "plc",
             is_viewer=lambda client_id: False,
@@ -169,7 +172,7 @@ def test_a_new_topic_is_saved_sooner_than_a_new_time(topic, interval_ms):
     device = Device(db=["a", "b"])
     device.send("a", checks=1)
     due, device.rows = device.now + interval_ms, {}
-    device.send(topic)
+    device.send(topic, checks=4)  # too briefly to make a topic its own, which is saved like a new topic
     device.added.save(due - 1)
     assert not device.rows
     device.added.save(due)
