@@ -5,9 +5,10 @@ At this point, a value without a time of its own has the time 0.
 
 from typing import Final
 
-from gateway.common.base.hints import Hints
+from gateway.common.base.hints import SENDER, Hints
 from gateway.common.base.stamp import iso8601
 from gateway.common.base.value_options import NONE, Options
+from gateway.values.json_fields import is_envelope
 from gateway.values.model import BAD, GOOD, UNCERTAIN, Result, Value, joined
 
 DEVICE_TIME: Final = "device_time"  # the series that keeps a time which is in doubt
@@ -24,7 +25,11 @@ def apply_hints(result: Result, hints: Hints, arrived: int, options: Options) ->
     if follows_clock(options) and arrived:
         _redate(result, hints, arrived)
     if not options.device_field:
-        _set_apart(result.values, result.devices, hints)
+        _set_apart(result, hints)
+        for field in hints.unsure_fields:
+            _doubt(result.values, field, object_of(field))
+    if hints.unsure_label == SENDER or (hints.unsure_label and not options.device_field):
+        _doubt(result.values, hints.unsure_label, "")
     if hints.hex_codes and not options.quoted_numbers:
         _keep_codes(result.values, set(hints.hex_codes))
     if hints.words and options.no_value != NONE:
@@ -85,31 +90,51 @@ def prefix_of(content: object) -> str:
 
 
 def is_named_by(value: Value, device: Value) -> bool:
-    """Tell whether a value is within the object of one of ``Result.devices``, and so has that device in its name."""
+    """Tell whether a value is within the object of one of ``Outline.devices``, and so has that device in its name."""
     folder = device.name[: device.name.rfind("/") + 1]
     return value.name.startswith(f"{folder}{prefix_of(device.value)}/")
 
 
-def _set_apart(values: list[Value], devices: list[Value], hints: Hints) -> None:
+def object_of(field: str) -> str:
+    """Return the name of the object that a field describes. An envelope such as "meta" describes what is around it."""
+    folder = field.rpartition("/")[0]
+    around, _, key = folder.rpartition("/")
+    return around if is_envelope(key) else folder
+
+
+def is_within(name: str, folder: str) -> bool:
+    """A tag's value has the name of its object."""
+    return not folder or (name.startswith(folder) and name[len(folder) : len(folder) + 1] in ("", "/"))
+
+
+def _doubt(values: list[Value], field: str, folder: str) -> None:
+    for value in values:
+        if is_within(value.name, folder):
+            value.lower(UNCERTAIN, f"{field} has changed, so this may be another device's reading")
+
+
+def _set_apart(result: Result, hints: Hints) -> None:
+    values, outline = result.values, result.outline
     if hints.login:
         for value in values:
             _add_prefix(value, hints.login, "several logins send on this topic, so the name begins with the login")
+        outline.lists = [f"{prefix_of(hints.login)}/{name}" for name in outline.lists]
     elif hints.apart_by:
-        labels = labels_in(values + devices, hints.apart_by)
+        labels = labels_in(values + outline.devices, hints.apart_by)
         remark = f"several devices send on this topic, so the name begins with their {hints.apart_by}"
         for value in values:
             label = labels.get(0) or labels.get(value.item)
-            if label is not None and not (label in devices and is_named_by(value, label)):
+            if label is not None and not (label in outline.devices and is_named_by(value, label)):
                 _add_prefix(value, label.value, remark)
-    elif hints.unsure_label:
-        for value in values:
-            value.lower(UNCERTAIN, f"{hints.unsure_label} has changed, so this may be another device's reading")
+        outline.lists = [f"{prefix_of(labels[0].value)}/{name}" for name in outline.lists] if 0 in labels else []
 
 
 def _add_prefix(value: Value, content: object, remark: str) -> None:
     value.prefix = prefix_of(content)
     value.name = f"{value.prefix}/{value.name}"
     value.remark = value.remark or remark
+    if value.element_at:
+        value.element_at += len(value.prefix) + 1
 
 
 def _keep_codes(values: list[Value], names: set[str]) -> None:

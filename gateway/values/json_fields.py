@@ -28,6 +28,12 @@ _ENVELOPE_WORDS: Final = frozenset(
     "header headers head meta metadata data tags labels attributes properties context info ids identity end device dev "
     "sensor machine asset source sender origin message msg system".split()
 )
+_ALARMS: Final = re.compile(r"(?i)(?:alarm|fault|error|warning|alert)s?(?:_?(?:list|codes|ids|active))?$")
+_REPORTS: Final = re.compile(  # a message may list only those that have news
+    r"(?i)(?:meter|sensor|device|node|machine|probe|channel|register|inverter|slave|gateway|hotspot)s$"
+    r"|(?:data|values|readings|measurements|tags|rows|results|updates|changes)$|rx_?(?:info|meta)"
+)
+UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _SETPOINT: Final = re.compile(r".*setpoint.*|sp|sv|setvalue|target|targetvalue")
 _DATATYPE: Final = re.compile(
     r"(?:system\.|xs:|s7|vt|generic|(?:un)?signed)?(?:(?:u?[sdl]?|[wq])(?:integer|int|float|real|double|single|number"
@@ -52,6 +58,9 @@ class Place:
         self.type: str = ""
         self.variant: int = 0
         self.rated: bool = False  # in its rows, a number after the value is a quality
+        self.element_at: int = 0  # as in ``Value``
+        self.is_member: bool = False  # its own key has made it
+        self.is_dated: bool = False  # its own object has a time
         self.boxed: bool = False  # each of its members is a list, even a single value
 
     def within(self, name: str, key: object) -> Place:
@@ -61,6 +70,7 @@ class Place:
         full = joined(self.name, name) if name else self.name
         place = Place(full, hash((self.origin, key)), self.time, self.quality, self.depth + 1)
         place.variant = self.variant
+        place.element_at = self.element_at
         if not name:
             place.unit = self.unit
             place.type = self.type
@@ -108,6 +118,21 @@ def may_name(field: Field) -> bool:
     if field.role.kind not in (DEVICE, NAME, ID) or not is_label(field.content):
         return False
     return field.role.certain or isinstance(field.content, str)
+
+
+def is_passing_uuid(field: Field, has_value: bool) -> bool:
+    """Tell whether a UUID may be new in each message. Under a key such as "sensorId", it is that of a tag."""
+    if field.role.rank == 0 or field.role.kind == DEVICE or not UUID.fullmatch(str(field.content)):
+        return False
+    return not (has_value and field.role.kind == ID and field.role.key != "id")
+
+
+def lists_alarms(name: str) -> bool:
+    return _ALARMS.search(name[-32:]) is not None
+
+
+def lists_reports(name: str) -> bool:
+    return _REPORTS.search(name[-32:]) is not None
 
 
 def is_from_telegraf(fields: list[Field]) -> bool:

@@ -8,7 +8,8 @@ from gateway.values.forms import metric_of
 from gateway.values.plans.cache import Plans
 from gateway.values.plans.plan import Match
 from gateway.values.reader import read
-from gateway.values.watch.topics import Arrival, Watch
+from gateway.values.watch.arrival import Arrival
+from gateway.values.watch.topics import Watch
 
 START = 1_799_100_007_137
 
@@ -25,6 +26,10 @@ class _Planned(Arrival):
     def __init__(self, plans, *arguments):
         super().__init__(*arguments)
         self.plans = plans
+        self.machine = ""
+
+    def machine_login(self):
+        return self.machine
 
     def reading(self, hints):
         options = with_hints(self.options, hints)
@@ -34,7 +39,8 @@ class _Planned(Arrival):
 class Plant:
     """Each message is also read without a plan, as a resend would, which must give the same values."""
 
-    def __init__(self, options=DEFAULTS, topic="plant/data", is_synchronised=True):
+    def __init__(self, options=DEFAULTS, topic="plant/data", is_synchronised=True, machine=""):
+        self.machine = machine  # the login to which the topic belongs
         self.options, self.topic, self.is_synchronised = options, topic, is_synchronised
         self.now = START
         self.rows = []
@@ -52,6 +58,7 @@ class Plant:
         data = data if isinstance(data, bytes) else data.encode()
         arrival = _Planned(self._plans, self.topic, data, self.now, self.is_synchronised, self.options)
         arrival.login, arrival.is_will, arrival.is_retained = login, is_will, is_retained
+        arrival.machine = self.machine
         self.hints = self.watch.hints_for(arrival)
         self.stored |= self.watch.take_unsaved()
         reading = arrival.reading(self.hints)

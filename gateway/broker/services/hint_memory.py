@@ -18,7 +18,7 @@ from gateway.broker.store.db.connection import DATABASE
 from gateway.common.base.carried_decisions import ends_in
 from gateway.common.base.stamp import is_sparkplug
 from gateway.common.settings.table import Settings
-from gateway.values.watch.topics import Arrival
+from gateway.values.watch.arrival import Arrival
 
 _ZONE_CHECK_MS: Final = 60_000
 _PER_TOPIC_MAX: Final = 24  # messages to learn from

@@ -11,6 +11,7 @@ from typing import Final, final
 from mypy_extensions import mypyc_attr
 
 NONE_NEEDED: Final = b"{}"  # tells a client that the gateway follows the topic, and has decided on no hint
+SENDER: Final = "the sender"  # as ``unsure_label``: the topic belongs to another machine
 _CACHED_MAX: Final = 1024
 _CACHED_BYTES_MAX: Final = 1024
 _LATE_MS_MAX: Final = 1_000_000_000_000
@@ -27,8 +28,10 @@ class Hints:
         self.apart_by: str = ""  # the field whose content precedes the names
         self.login: str = ""  # precedes the names
         self.unsure_label: str = ""  # a field with a new content, which may or may not mean another device
+        self.unsure_fields: list[str] = _NO_NAMES  # likewise, but each concerns only its own object
         # What they are worth
         self.code_fields: list[str] = _NO_NAMES  # quality fields whose numbers are OPC DA codes
+        self.part: str = ""  # a field with the code of a new part, so that "quality": "NOK" is a verdict on the part
         self.words: list[str] = _NO_NAMES  # series of numbers that have a word in this message
         self.hex_codes: list[str] = _NO_NAMES  # series of hexadecimal codes, whose digits are no number
         self.counts: list[str] = _NO_NAMES  # values, without a prefix, that have counted up to a marker such as 32767
@@ -39,21 +42,39 @@ class Hints:
         self.is_will: bool = False
         self.waited: int = 0  # ms in the queue of a gateway that is not admitted
 
+    def doubt(self, field: str, is_nested: bool) -> None:
+        if not is_nested:
+            self.unsure_label = field
+        elif field not in self.unsure_fields:
+            self.unsure_fields = [*self.unsure_fields, field]
+
+    def is_passing(self) -> bool:
+        """Tell whether the topic's next message probably has other hints."""
+        has_doubts = self.unsure_label != "" or len(self.unsure_fields) > 0 or self.is_time_unsure
+        return has_doubts or self.is_will or self.part != "" or len(self.ended) + len(self.counts) > 0
+
     def pack(self) -> bytes:
         """Return b"" if there is no hint."""
-        has_doubts = self.unsure_label != "" or self.is_time_unsure or self.waited > 0
-        has_lists = len(self.code_fields) + len(self.words) + len(self.hex_codes) + len(self.ended) > 0
-        if has_doubts or has_lists or len(self.counts) > 0 or self.late is not None or self.is_will:
+        has_lists = len(self.code_fields) + len(self.words) + len(self.hex_codes) > 0
+        if self.is_passing() or has_lists or self.late is not None or self.waited > 0:
             return json.dumps(self._as_record(), separators=(",", ":")).encode()
         if self.login and not self.apart_by:  # logins take turns at each message, and ``json`` is slow
             return f'{{"login":{encode_basestring_ascii(self.login)}}}'.encode()
         return json.dumps(self._as_record(), separators=(",", ":")).encode() if self.apart_by else b""
+
+    def naming(self) -> bytes:
+        """Pack only the hints that change names."""
+        naming = Hints()
+        naming.apart_by, naming.login = self.apart_by, self.login
+        return naming.pack()
 
     def _as_record(self) -> dict[str, object]:
         record: dict[str, object] = {
             "by": self.apart_by,
             "login": self.login,
             "whose": self.unsure_label,
+            "within": self.unsure_fields,
+            "part": self.part,
             "codes": self.code_fields,
             "words": self.words,
             "hex": self.hex_codes,
@@ -69,13 +90,13 @@ class Hints:
         return record
 
     def is_same(self, other: Hints) -> bool:
-        """This is much faster than packing both."""
+        """Tell whether the other's packed form can stand for these hints. This is much faster than packing both."""
+        if self.is_passing() or other.is_passing():
+            return False
         has_same_names = self.apart_by == other.apart_by and self.login == other.login
-        has_same_doubts = self.unsure_label == other.unsure_label and self.is_time_unsure == other.is_time_unsure
-        has_same_time = self.late == other.late and self.is_will == other.is_will and self.waited == other.waited
         has_same_codes = self.code_fields == other.code_fields and self.hex_codes == other.hex_codes
-        has_same_failures = self.words == other.words and self.ended == other.ended and self.counts == other.counts
-        return has_same_names and has_same_doubts and has_same_time and has_same_codes and has_same_failures
+        has_same_time = self.late == other.late and self.waited == other.waited
+        return has_same_names and has_same_time and has_same_codes and self.words == other.words
 
 
 NO_HINTS: Final = Hints()
@@ -127,6 +148,8 @@ def _parsed(packed: bytes) -> Hints:
     hints.apart_by = _text(record.get("by"))
     hints.login = _text(record.get("login"))
     hints.unsure_label = _text(record.get("whose"))
+    hints.unsure_fields = _names(record.get("within"))
+    hints.part = _text(record.get("part"))
     hints.code_fields = _names(record.get("codes"))
     hints.words = _names(record.get("words"))
     hints.hex_codes = _names(record.get("hex"))

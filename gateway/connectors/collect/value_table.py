@@ -22,7 +22,8 @@ from gateway.values.model import BAD, Result, Value
 from gateway.values.reader import read
 from gateway.values.tags import Tagging, tagged_values
 from gateway.values.times import Clock
-from gateway.values.watch.topics import Arrival, Watch
+from gateway.values.watch.arrival import Arrival
+from gateway.values.watch.topics import Watch
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
 from sparkplug.topic import COMMANDS, Topic, node_topic
 

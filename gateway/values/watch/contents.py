@@ -10,7 +10,7 @@ from gateway.values.hinted import is_named_by
 from gateway.values.model import BAD, Value
 from gateway.values.quoted_numbers import IDENTIFIER, is_hex_code, kind_of_texts
 from gateway.values.scalars import is_marker, is_number, is_placeholder, quality_of
-from gateway.values.watch.labels import NO_LABEL
+from gateway.values.watch.label_names import NO_LABEL
 from gateway.values.watch.memory import ERROR_ENDING, HEX_CODES, NUMBERS, TEXTS, Memory, Series
 from gateway.values.watch.view import View
 
@@ -35,10 +35,12 @@ def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> N
             if series is not None:
                 series.holds = NUMBERS if _has_number(value) else TEXTS
                 series.address_at = len(value.name) - len(value.address())
-                series.has_device_in_name = any(is_named_by(value, device) for device in view.devices)
+                series.has_device_in_name = any(is_named_by(value, device) for device in view.outline.devices)
                 added += 1
         if series is None or value.value is None:
             continue
+        if value.element_at:
+            series.element_at = value.element_at
         if series.traits.may_hold_codes:
             _see_rating(memory, value, hints)
         elif _has_number(value) or value.is_code_of_digits():
@@ -123,7 +125,7 @@ def _see_error(memory: Memory, view: View, name: str, text: str, hints: Hints) -
 
 
 def _see_text(memory: Memory, series: Series, value: Value, text: str, hints: Hints, arrived: int) -> None:
-    if series.holds == HEX_CODES or series.traits.label_kind != NO_LABEL or kind_of_texts(value.name) == IDENTIFIER:
+    if series.holds == HEX_CODES or series.traits.number_kind != NO_LABEL or kind_of_texts(value.name) == IDENTIFIER:
         return
     if is_hex_code(text):
         series.holds, memory.has_hex_codes, memory.is_unsaved = HEX_CODES, True, True

@@ -74,12 +74,12 @@ def _mark_regular(memory: Memory, view: View) -> None:
 
 def _count_repeats(memory: Memory, view: View) -> None:
     """A comparison costs time, so a long run is compared ever more rarely."""
-    run, texts = memory.run, view.texts()
+    run = memory.run
     follows_compared = run.messages > run.compared_from
     for position, name in enumerate(view.names()):
         series = memory.series.get(name)
         if series is not None:
-            checksum = hash(texts[position])
+            checksum = hash(view.text_at(position))
             if follows_compared and checksum == series.last_checksum:
                 series.repeats = min(series.repeats + 1, _REPEATS_MIN)
                 if series.is_regular and not run.still_repeats:  # a text may only name the device

@@ -1,15 +1,18 @@
 """What the watch remembers of one topic. ``stored`` says which parts outlive a restart."""
 
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.common.base.hints import NO_HINTS, Hints
 from gateway.values.failures import rating_in
+from gateway.values.hinted import object_of
 from gateway.values.quoted_numbers import IDENTIFIER, kind_of_texts
 from gateway.values.roles import CACHED_KEYS_MAX, words_of
 from gateway.values.watch.clocks import DeviceClock
-from gateway.values.watch.labels import NO_LABEL, Label, is_about_reception, kind_of
+from gateway.values.watch.label_names import is_about_reception, kind_of
+from gateway.values.watch.turns import Identifier, Turns
+from gateway.values.watch.vague_labels import VagueLabel
 
 SERIES_MAX: Final = 4096  # of one topic
 NAME_CHARS_MAX: Final = 256  # a longer name is not followed
@@ -19,7 +22,8 @@ ERROR_ENDING: Final = "_error"  # of a field that may come in place of its readi
 _TOPIC_BYTES: Final = 850
 _SERIES_BYTES: Final = 180
 _CLOCK_BYTES: Final = 300
-_LABEL_BYTES: Final = 600
+_LABEL_BYTES: Final = 700
+_CONTENT_BYTES: Final = 150
 _SIGHTING_BYTES: Final = 1200
 
 # How far a memory may grow, given the size of all
@@ -33,7 +37,7 @@ NUMBERS: Final = 1
 HEX_CODES: Final = 2
 
 _DATING: Final = frozenset("created measured captured reported recorded seen updated time timestamp ts unix".split())
-_ABOUT_MESSAGE: Final = frozenset("seq sequence msg message uptime timestamp ts".split())
+_ABOUT_MESSAGE: Final = frozenset("seq sequence fcnt cnt msg message uptime timestamp ts".split())
 _OTHER_TIMES: Final = frozenset("start end stop boot next due since until cycle run up".split())
 
 
@@ -46,12 +50,13 @@ class Traits:
         words = words_of(name.rpartition("/")[2])
         rating = rating_in(name)
         self.may_hold_codes: bool = rating is not None and rating.may_hold_da_codes
-        self.label_kind: int = kind_of(name)
+        self.text_kind: int = kind_of(name, True)  # as a label
+        self.number_kind: int = kind_of(name, False)
         self.may_date: bool = not _DATING.isdisjoint(words) and _OTHER_TIMES.isdisjoint(words)
         is_about_message = not _ABOUT_MESSAGE.isdisjoint(words) or is_about_reception(name)
         self.is_measurement: bool = kind_of_texts(name) != IDENTIFIER and not is_about_message
         # Its numbers say something about the other values.
-        self.is_notable: bool = self.may_hold_codes or self.may_date or self.label_kind != NO_LABEL
+        self.is_notable: bool = self.may_hold_codes or self.may_date
 
 
 _traits: Final[dict[str, Traits]] = {}
@@ -74,7 +79,8 @@ class Series:
         self.holds: int = TEXTS
         self.login: str = ""  # the first that has sent it
         self.address_at: int = 0  # where its name goes on after the prefix; 0 if it has none
-        self.is_ended: bool = False  # by the split of its topic
+        self.element_at: int = 0  # as in ``Value``
+        self.is_ended: bool = False  # by the split of its topic, or with its element
         self.has_device_in_name: bool = False  # as the payload gives it
         # fields.py
         self.is_regular: bool = False  # the present run has it, and is regular
@@ -103,6 +109,13 @@ class Run:
         self.still_repeats: bool = False  # a regular number has come unchanged while the others were missing
 
 
+class DeviceQuestion(NamedTuple):
+    """Do several devices send on a topic?"""
+
+    field: str  # the ``device_field`` that says so; "" for logins
+    is_split: bool  # an earlier release has guessed so, and has given prefixes
+
+
 @final
 class Memory:
     def __init__(self, topic: str) -> None:
@@ -129,8 +142,14 @@ class Memory:
         self.apart_by: str = ""  # the field that is proven to tell the devices apart
         self.is_apart_by_login: bool = False
         self.has_plain_series: bool = True  # those without a prefix have not been ended
-        self.labels: dict[str, Label] = {}  # by name
-        self.logins: Label | None = None
+        self.identifiers: dict[str, Identifier] = {}  # by name
+        self.logins: Identifier | None = None
+        self.labels: dict[str, VagueLabel] = {}  # all others
+        self.question: DeviceQuestion | None = None
+        self.is_split_judged: bool = False
+        self._label_bytes: int = 0
+        # elements.py
+        self.listed_shape: int = 0  # of the last message that had lists
         # dating.py
         self.clocks: dict[str, DeviceClock] = {}
         self.date_field: str = ""  # a date that the reader stores as a value, such as "created_at"
@@ -141,6 +160,23 @@ class Memory:
 
     def is_split(self) -> bool:
         return self.is_apart_by_login or self.apart_by != ""
+
+    def note_change_of(self, label: Turns) -> None:
+        if label.is_unsaved:
+            label.is_unsaved, self.is_unsaved = False, True
+
+    def count_labels(self) -> None:
+        """Call this after the labels have changed."""
+        self.question, self._label_bytes = None, 0
+        finest = (False, -1)
+        for identifier in [*self.identifiers.values(), self.logins]:
+            if identifier is not None:
+                self._label_bytes += _LABEL_BYTES + _CONTENT_BYTES * (len(identifier.known) + len(identifier.guests))
+        for name, label in self.labels.items():
+            self._label_bytes += _LABEL_BYTES + _SIGHTING_BYTES * (len(label.sightings) - 1)
+            if label.is_likely and (label.is_telling, label.devices()) > finest:
+                finest = (label.is_telling, label.devices())
+                self.question = DeviceQuestion(name.rpartition("/")[2] if object_of(name) else name, is_split=False)
 
     def add_series(self, name: str) -> Series | None:
         """Return None if there is no room for it."""
@@ -157,9 +193,4 @@ class Memory:
         """Estimate its bytes of RAM."""
         size = _TOPIC_BYTES + self._name_chars + _SERIES_BYTES * len(self.series) + _CLOCK_BYTES * len(self.clocks)
         size += _SERIES_BYTES * (len(self.codes) + len(self.words_since))
-        size += 2 * len(self.packed) + len(self.last_payload)
-        for label in self.labels.values():
-            size += _LABEL_BYTES + _SIGHTING_BYTES * label.contents() + _SERIES_BYTES * len(label.guests)
-        if self.logins is not None:
-            size += _LABEL_BYTES * self.logins.contents()
-        return size
+        return size + 2 * len(self.packed) + len(self.last_payload) + self._label_bytes

@@ -7,10 +7,12 @@ import json
 from typing import Any, Final
 
 from gateway.values.watch.clocks import DeviceClock
-from gateway.values.watch.labels import Label
-from gateway.values.watch.memory import HEX_CODES, Memory
+from gateway.values.watch.memory import HEX_CODES, Memory, Series
+from gateway.values.watch.turns import Identifier
+from gateway.values.watch.vague_labels import Sighting, VagueLabel
 
 ROW_PREFIX: Final = "hints "  # precedes the topic
+_IDENTIFIER: Final = 2  # begins its entry in "labels". An entry that begins with 1 is skipped.
 
 
 def pack_memory(memory: Memory) -> bytes:
@@ -18,13 +20,14 @@ def pack_memory(memory: Memory) -> bytes:
     logins = memory.logins
     record = {
         "heard": memory.heard,
-        "series": {name: [series.holds, series.login, series.address_at] for name, series in memory.series.items()},
+        "series": {name: _packed_series(series) for name, series in memory.series.items()},
         "codes": memory.codes,
         "by": memory.apart_by,
         "by_login": memory.is_apart_by_login,
         "plain": memory.has_plain_series,
-        "labels": {name: _packed_label(label) for name, label in memory.labels.items()},
-        "logins": None if logins is None else _packed_label(logins),
+        "labels": {name: _packed_identifier(label) for name, label in memory.identifiers.items()},
+        "vague": {name: _packed_label(label) for name, label in memory.labels.items() if label.is_worth_saving()},
+        "logins": None if logins is None else _packed_identifier(logins),
         "clocks": {key: _packed_clock(clock) for key, clock in memory.clocks.items()},
         "date_field": memory.date_field,
         "no_date_field": memory.ignores_date_fields,
@@ -50,14 +53,19 @@ def _memory_of(topic: str, record: Any) -> Memory:
         series = memory.add_series(name)
         if series is not None:
             series.holds, series.login, series.address_at = int(entry[0]), str(entry[1]), int(entry[2])
+            series.element_at = int(entry[3]) if len(entry) > 3 else 0
             memory.has_hex_codes = memory.has_hex_codes or series.holds == HEX_CODES
     memory.saved_series = len(memory.series)
     memory.codes = {str(key): bool(has_codes) for key, has_codes in record["codes"].items()}
     memory.apart_by = str(record["by"])
     memory.is_apart_by_login = bool(record["by_login"])
     memory.has_plain_series = bool(record["plain"])
-    memory.labels = {str(name): _label_of(entry) for name, entry in record["labels"].items()}
-    memory.logins = None if record["logins"] is None else _label_of(record["logins"])
+    for name, entry in record["labels"].items():
+        if entry[0] == _IDENTIFIER:
+            memory.identifiers[str(name)] = _identifier_of(entry)
+    memory.logins = None if record["logins"] is None else _identifier_of(record["logins"])
+    memory.labels = {str(name): _label_of(entry) for name, entry in record.get("vague", {}).items()}
+    memory.count_labels()
     memory.clocks = {str(key): _clock_of(entry) for key, entry in record["clocks"].items()}
     memory.date_field = str(record["date_field"])
     memory.ignores_date_fields = bool(record["no_date_field"])
@@ -65,16 +73,31 @@ def _memory_of(topic: str, record: Any) -> Memory:
     return memory
 
 
-def _packed_label(label: Label) -> list[object]:
-    label.is_unsaved = False
-    return [label.kind, label.owner, label.owner_pause, label.changes, label.doubts_left, label.guests]
+def _packed_series(series: Series) -> list[object]:
+    return [series.holds, series.login, series.address_at, series.element_at]
 
 
-def _label_of(entry: Any) -> Label:
-    label = Label(int(entry[0]), str(entry[1]))
-    label.owner_pause, label.changes, label.doubts_left = int(entry[2]), int(entry[3]), int(entry[4])
+def _packed_identifier(label: Identifier) -> list[object]:
+    return [_IDENTIFIER, label.owner, label.owner_pause, label.changes, label.prefixes_left, label.guests]
+
+
+def _identifier_of(entry: Any) -> Identifier:
+    label = Identifier(str(entry[1]))
+    label.owner_pause, label.changes, label.prefixes_left = int(entry[2]), int(entry[3]), int(entry[4])
     label.guests = [str(guest) for guest in entry[5]]
-    label.is_unsaved = False
+    return label
+
+
+def _packed_label(label: VagueLabel) -> list[object]:
+    contents = list(label.sightings) if label.evidence > 0 else []
+    return [label.owner, label.is_telling, label.owner_pause, label.suspicions_left, label.evidence, contents]
+
+
+def _label_of(entry: Any) -> VagueLabel:
+    label = VagueLabel(str(entry[0]), bool(entry[1]))
+    label.owner_pause, label.suspicions_left = int(entry[2]), int(entry[3])
+    label.add_evidence(int(entry[4]))
+    label.sightings |= {str(content): Sighting({}, 0) for content in entry[5]}
     return label
 
 

@@ -2,11 +2,14 @@
 
 from typing import Final, final
 
-from gateway.values.model import STEP_WORK, SteppedReading, Value
+from gateway.values.json_fields import UUID
+from gateway.values.model import STEP_WORK, Outline, SteppedReading, Value
 from gateway.values.plans.plan import Match, Slot
-from gateway.values.watch.memory import ERROR_ENDING, NUMBERS, Memory
+from gateway.values.watch.label_names import NO_LABEL, POSSIBLE
+from gateway.values.watch.memory import ERROR_ENDING, NAME_CHARS_MAX, NUMBERS, Memory, traits_of
 
 WORK_MAX: Final = 20 * STEP_WORK  # a larger message would hold up the other clients at its arrival
+_LABEL_CHARS_MAX: Final = 128
 
 
 @final
@@ -19,10 +22,9 @@ class View:
     def __init__(self, reading: SteppedReading, memory: Memory) -> None:
         self.reading = reading
         self.notable: list[Value] = []
-        self.devices: list[Value] = reading.plan.devices if isinstance(reading, Match) else []  # see ``Result``
+        self.outline = reading.plan.outline if isinstance(reading, Match) else reading.result.outline
         self.is_readable: bool = True
         self.is_whole: bool = True  # ``notable`` has all values
-        self.has_uncertain: bool = False  # some value is uncertain by its own message
         self.has_new_series: bool = False  # the memory has left some for the next message
         self.newest_time: int = 0  # that the device has given a value, as it gave it
         self.first_name: str = ""
@@ -43,12 +45,27 @@ class View:
             return [slot.name for slot in reading.plan.slots]
         return [value.name for value in self.notable]
 
-    def texts(self) -> list[str]:
-        """Return the reading of each of the ``names`` as text."""
+    def name_at(self, position: int) -> str:
+        reading = self.reading
+        return reading.plan.slots[position].name if isinstance(reading, Match) else self.notable[position].name
+
+    def text_at(self, position: int) -> str:
+        """Return a reading as text, without making its value."""
         reading = self.reading
         if isinstance(reading, Match):
-            return [reading.text_of(slot) for slot in reading.plan.slots]
-        return [str(value.value) for value in self.notable]
+            return reading.text_of(reading.plan.slots[position])
+        return str(self.notable[position].value)
+
+    def labels(self) -> list[tuple[int, int]]:
+        """Return the position and the kind of each value that may be a label."""
+        reading = self.reading
+        if isinstance(reading, Match) and reading.plan.labels is not None:
+            return reading.plan.labels
+        kinds = [kind_of_value(value) for value in self.values()]
+        labels = [(position, kind) for position, kind in enumerate(kinds) if kind != NO_LABEL]
+        if isinstance(reading, Match):
+            reading.plan.labels = labels
+        return labels
 
     def shape(self) -> int:
         """Return a number that is equal for messages with the same names."""
@@ -72,7 +89,6 @@ class View:
         plan = match.plan
         self.newest_time = match.newest_time
         self.first_name = plan.slots[0].name
-        self.has_uncertain = plan.has_uncertain
         needs_numbers = memory.has_hex_codes or len(memory.words_since) > 0
         if plan.watched_by is memory.edition and not needs_numbers:
             self.is_whole = False
@@ -88,13 +104,23 @@ class View:
         while not is_read and reading.result.work < WORK_MAX:
             is_read = reading.advance()
         result = reading.result
+        self.outline = result.outline if is_read else Outline()
         self.is_readable = is_read and len(result.values) > 0 and result.shape != "decoded values"
         if self.is_readable:
             self.notable = result.values
-            self.devices = result.devices
-            self.has_uncertain = result.has_uncertain
             self.newest_time = result.newest_time
             self.first_name = result.values[0].name
+
+
+def kind_of_value(value: Value) -> int:
+    content = value.value
+    is_text = isinstance(content, str) and 0 < len(content) <= _LABEL_CHARS_MAX and "." not in value.number
+    if not (is_text or type(content) is int) or value.is_tag or len(value.name) > NAME_CHARS_MAX:
+        return NO_LABEL
+    traits = traits_of(value.name)
+    kind = traits.text_kind if is_text and not value.number else traits.number_kind
+    is_uuid_of_item = kind > POSSIBLE and value.item != 0 and UUID.fullmatch(str(content)) is not None
+    return POSSIBLE if is_uuid_of_item else kind
 
 
 def _is_notable(slot: Slot, memory: Memory) -> bool:

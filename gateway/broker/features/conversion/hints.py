@@ -20,7 +20,7 @@ from gateway.common.base.stamp import is_sparkplug
 from gateway.common.base.store_batch import Snapshot
 from gateway.common.base.value_options import Options, with_hints
 from gateway.values.model import SteppedReading
-from gateway.values.watch.topics import Arrival
+from gateway.values.watch.arrival import Arrival
 
 LEARNED_KEY: Final = "hints.learned"  # in meta; see services/hint_memory.py
 _UNSENT_MAX: Final = 1000  # behind more messages, a receiver would find the reading forgotten

@@ -128,7 +128,7 @@ def values_of(payload, **given):
         ({"ts": T, "values": [{"id": "a", "v": 1, "t": 0}]}, [("a", 1, T)]),
         ({"id": UUID, "value": 1}, [("id", UUID, ARRIVED), ("top", 1, ARRIVED)]),
         ({"tagId": UUID, "value": 1}, [(UUID, 1, ARRIVED)]),
-        ([{"id": UUID, "value": 1}], [(UUID, 1, ARRIVED)]),
+        ([{"id": UUID, "value": 1}], [("0/id", UUID, ARRIVED), ("0", 1, ARRIVED)]),
         ([{"messageId": "m7", "ts": T, "temp": 1}], [("messageId", "m7", T), ("temp", 1, T)]),
         ({"sensor_id": 4, "temp": 1}, [("4/temp", 1, ARRIVED)]),
         ({"sensor": 512, "temp": 1}, [("sensor", 512, ARRIVED), ("temp", 1, ARRIVED)]),

@@ -25,7 +25,7 @@ from gateway.values.scalars import NO_QUALITY
 )
 def test_a_value_keeps_all_digits_that_a_datatype_can_hold(given, value, datatype):
     made = scalars.value_of("a", given, 0, GOOD, "")
-    assert (made.value, made.datatype, made.quality) == (value, datatype, GOOD)
+    assert (made.value, made.datatype, made.quality) == (value, datatype, BAD if given is None else GOOD)
 
 
 @pytest.mark.parametrize("text", ["NaN", "-inf", "1.#QNAN0", "ovf", "1e999"])

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from gateway.common.base.value_options import Options
 from tests.support.hinted_rows import Plant
 
 
@@ -103,11 +104,17 @@ def addressed_meters(now, one, reading):
     return {"meterAddr": 106 + one, "meterType": 11, "meterData": [reading, -6.3]}
 
 
-@pytest.mark.parametrize("message", [neuron_groups, modbus_meters, wireless_meters, addressed_meters])
-def test_second_device_shares_no_series(message):
+@pytest.mark.parametrize(
+    ("message", "answer"),
+    [(neuron_groups, "group"), (modbus_meters, ""), (wireless_meters, "id"), (addressed_meters, "")],
+)
+def test_second_device_shares_no_series(message, answer):
     plant = Plant()
     for n in range(60):
         one = n % 2 if n >= 20 else 0
+        if n == 40 and answer:
+            assert plant.watch.questions == {plant.topic: (answer, False)}
+            plant.options = Options(device_field=answer)
         last = plant.send(lambda now: message(now, one, 1000.25 + 8000 * one + n))  # noqa: B023
     devices = [{reading > 5000 for reading in readings} for readings in plant.good().values() if is_main(readings)]
     assert all(len(found) == 1 for found in devices) and {True} in devices and {False} in devices

@@ -1,5 +1,7 @@
 """Devices that take turns on one topic get series of their own, and a single device keeps its names."""
 
+import json
+
 import pytest
 
 from gateway.common.base.value_options import Options
@@ -21,10 +23,6 @@ def assert_apart(plant):
         lambda one, reading: {"meter_id": f"M-{one}", "kwh": reading, "volts": 230},
         lambda one, reading: {"meterNo": one + 1, "kwh": reading},
         lambda one, reading: {"machineCode": f"M{one}", "force": str(reading)},
-        lambda one, reading: {"meter": ("main", "kitchen")[one], "kwh": reading},
-        lambda one, reading: {"id": one + 1, "temp": reading},
-        lambda one, reading: {"name": ("inlet", "outlet")[one], "temp": reading, "hum": 40},
-        lambda one, reading: {"serial": ("A7731", "B2209")[one], "temp": reading},
         lambda one, reading: {"mac": f"00:11:22:33:44:5{one}", "temp": reading},
         lambda one, reading: {"sensor": {"id": f"s{one}"}, "id": 7, "temp": reading},
         lambda one, reading: {"rows": [{"meter_no": one + 1, "kwh": reading}]},
@@ -128,18 +126,6 @@ def test_replacement_continues_the_series_and_its_passing_names_end(by_login):
     assert [row.quality for row in plant.rows if row.name == "new/temp"] == [192, 192, 0]
 
 
-@pytest.mark.parametrize("key", ["id", "uid", "tag_id", "name", "carrier_id", "pallet_id", "tool_id"])
-@pytest.mark.parametrize(
-    "readings",
-    [lambda n: {}, lambda n: {"antenna": 1, "rssi": -40 - 5 * (n % 5)}, lambda n: {"weight": 10 + n * 7 % 11}],
-)
-def test_things_that_circulate_past_one_reader_keep_the_names(key, readings):
-    plant = Plant()
-    for n in range(24):
-        rows = plant.send({key: f"E200000{n % 5}"} | readings(n))
-    assert not any("/" in row.name for row in plant.rows) and {row.quality for row in rows} == {192}
-
-
 def test_a_tag_is_no_label():
     plant = Plant()
     for n in range(10):
@@ -196,38 +182,86 @@ def test_device_in_another_object_is_no_label():
     assert plant.good() == {"speed": list(range(10))}
 
 
-@pytest.mark.parametrize(
-    "payload",
-    [
-        lambda n: {"location": ("dock", "A1")[n % 2], "battery": 90 - n, "payload_kg": 400 * (n % 2)},
-        lambda n: {"name": ("bread", "pizza")[n % 2], "setpoint": (180, 220)[n % 2], "count": n},
-    ],
-)
-def test_one_device_with_two_settings_keeps_its_names(payload):
-    plant = Plant()
-    for n in range(20):
-        rows = plant.send(payload(n))
-        assert [row.name for row in rows] == list(payload(n))
-        assert n == 1 or {row.quality for row in rows} == {192}
-
-
-def test_devices_whose_readings_vary_are_found_beside_a_shared_counter():
-    plant = Plant()
-    for n in range(8):
-        rows = plant.send({"name": ("inlet", "outlet")[n % 2], "temp": (COLD, HOT)[n % 2] + n / 10, "count": n})
-    assert rows[1].name == "outlet/temp"
-
-
-def test_bursts_under_a_vague_label_share_no_good_series():
-    plant = Plant()
-    for device, reading in [("a", COLD), ("b", HOT)] * 3:
-        for n in range(4):
-            plant.send({"id": device, "kwh": reading}, 0.2 if n else 8)
-    assert_apart(plant)
-
-
-def test_new_serial_of_each_tested_part_casts_no_doubt():
+@pytest.mark.parametrize("key", ["meter_id", "devEui", "mac", "device_id"])
+def test_logins_do_not_separate_the_readings_of_one_identifier(key):
     plant = Plant()
     for n in range(12):
-        plant.send({"serial": f"SN{7000 + 7 * n}", "torque": n, "result": "OK"})
-    assert plant.good("torque") == {"torque": list(range(12))} and plant.marked() == []
+        plant.send({key: "A7", "kwh": n}, login=f"receiver{n % 2}")
+    assert list(plant.good("kwh").values()) == [list(range(12))] and plant.marked() == []
+
+
+def test_no_other_identifier_separates_the_readings_of_one_meter():
+    plant = Plant()
+    for n in range(12):
+        plant.send({"meter_id": "m1", "hostname": f"receiver{n % 2}", "kwh": n})
+    assert {row.name for row in plant.rows} == {"meter_id", "hostname", "kwh"}
+
+
+def test_a_hub_that_stays_the_same_does_not_join_its_inverters():
+    plant = Plant()
+    for n in range(12):
+        rows = plant.send({"data_logger_sn": "600100", "inverter_sn": f"INV{n % 2}", "temp": n})
+    assert rows[-1].name == "INV1/temp" and plant.watch.questions == {}
+
+
+def test_a_sensor_that_is_renamed_at_its_network_server_keeps_its_readings():
+    plant = Plant()
+    for n in range(12):
+        info = {"deviceName": "Cellar" if n < 6 else "Vault", "devEui": "0011223344556677"}
+        plant.send({"deviceInfo": info, "object": {"temp": 20 + n / 8}})
+    assert list(plant.good("temp")) == ["object/temp"]
+
+
+def test_an_identifier_that_never_returns_names_a_limited_number_of_series():
+    plant = Plant()
+    for n in range(400):
+        rows = plant.send({"motor_id": f"M{n}", "rpm": 1450})
+    assert len({row.name for row in plant.rows}) == 2 + 2 * 64
+    assert plant.good("rpm")["rpm"] == [1450] * 143 and rows[1].name == "rpm"
+
+
+@pytest.mark.parametrize("stranger", [{"meter_id": "m2", "kwh": 9}, {"kwh": 9}, b""])
+def test_a_stranger_on_the_topic_of_a_machine_renames_and_ends_nothing(stranger):
+    plant = Plant(machine="saw")
+    for n in range(100):
+        plant.send({"meter_id": "m1", "kwh": n}, login="saw")
+        plant.send(stranger, login="drill")
+    assert plant.good("kwh") == {"kwh": list(range(100))}
+    assert {(row.name, row.quality) for row in plant.marked()} <= {("kwh", 64), ("meter_id", 64)}
+
+
+def split_by(field, is_by_login=False):
+    """Return a plant with the row that 0.10.0 stores after a split."""
+    row = {"heard": 1, "series": {}, "codes": {}, "by": field, "by_login": is_by_login, "plain": False, "labels": {}}
+    row |= {"logins": None, "clocks": {}, "date_field": "", "no_date_field": False, "uptime": 0}
+    plant = Plant()
+    plant.stored["hints plant/data"] = json.dumps(row).encode()
+    plant.restart()
+    return plant
+
+
+@pytest.mark.parametrize(
+    ("field", "payload", "asked"),
+    [
+        ("source", {"source": "A", "kwh": 1}, "source"),
+        ("devAddr", {"devAddr": "A", "kwh": 1}, "devAddr"),
+        ("port", {"radio": {"port": "A"}, "kwh": 1}, "radio/port"),
+        ("meter_id", {"meter_id": "A", "kwh": 1}, None),
+        ("id", {"sensor": {"id": "A"}, "kwh": 1}, None),
+        ("device", {"tags": {"device": "A"}, "kwh": 1}, None),
+    ],
+)
+def test_an_earlier_split_keeps_its_names_and_is_asked_about_if_it_was_a_guess(field, payload, asked):
+    plant = split_by(field)
+    assert plant.send(payload)[-1].name == "A/kwh"
+    assert plant.watch.questions == ({plant.topic: (asked, True)} if asked else {})
+    plant.options = Options(device_field="none")
+    assert plant.send(payload)[-1].name == "kwh" and plant.watch.questions == {}
+
+
+@pytest.mark.parametrize("machine", ["", "saw"])
+def test_an_earlier_split_by_logins_is_asked_about_on_the_topic_of_a_machine(machine):
+    plant = split_by("", is_by_login=True)
+    plant.machine = machine
+    assert plant.send({"kwh": 1}, login="saw")[0].name == "saw/kwh"
+    assert plant.watch.questions == ({plant.topic: ("", True)} if machine else {})

@@ -8,7 +8,8 @@ import pytest
 from gateway.common.base.hints import unpack_hints
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.watch import topics
-from gateway.values.watch.topics import Arrival, Watch
+from gateway.values.watch.arrival import Arrival
+from gateway.values.watch.topics import Watch
 from tests.support.hinted_rows import START, Plant
 
 
@@ -62,13 +63,6 @@ def test_topic_that_was_learned_from_its_history_gets_no_mark(fields):
     for n in range(224, 300):
         assert plant.send(lambda now: {"weight": 10.5} | fields(n, now))[0].name == "weight"  # noqa: B023
     assert plant.marked() == []
-
-
-def test_a_serial_for_each_batch_gets_eight_marks_in_all():
-    plant = Plant()
-    for n in range(400):
-        plant.send({"serial": f"B{n // 20}", "weight": 10.5})
-    assert len([row for row in plant.marked() if row.name == "weight"]) == 8
 
 
 def hints_of(watch, topic, payload, arrived=START):
