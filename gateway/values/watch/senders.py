@@ -8,6 +8,7 @@ import re
 from typing import Final, final
 
 from gateway.common.base.hints import Hints
+from gateway.common.base.stamp import DAY_MS
 from gateway.values.hinted import is_named_by, is_within, labels_in, object_of, prefix_of
 from gateway.values.json_fields import UUID
 from gateway.values.model import GOOD, Value
@@ -274,7 +275,9 @@ def _readings_in(values: list[Value]) -> Readings:
     for value in values:
         number = value.charted()
         if isinstance(number, (int, float)) and traits_of(value.name).is_measurement:
-            readings[value.name] = float(number)
+            is_clock = min(abs(number - value.time), abs(1000 * number - value.time)) < DAY_MS  # it always runs on
+            if not is_clock:
+                readings[value.name] = float(number)
         if len(readings) == _READINGS_MAX:
             break
     return readings

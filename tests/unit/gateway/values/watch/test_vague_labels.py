@@ -76,6 +76,14 @@ def test_devices_with_like_readings_are_found_by_their_returns(devices):
     assert len(plant.watch.questions) == 1
 
 
+@pytest.mark.parametrize("per_s", [1, 1000])
+def test_the_clock_of_a_receiver_is_no_counter_of_one_device(per_s):
+    plant = Plant()
+    for n in range(20):
+        plant.send(lambda now: {"addr": "xy"[n % 2], "rms": (1, 9)[n % 2], "received": now * per_s // 1000})  # noqa: B023
+    assert plant.good("rms") == {"rms": [1] * 10}
+
+
 def test_door_contacts_without_a_number_are_found():
     plant = Plant()
     for n in range(30):
