@@ -22,6 +22,7 @@ class Arrival:
         self.is_retained: bool = False
         self.is_will: bool = False
         self.awaits_clock: bool = False  # the gateway's clock is not set yet
+        self._before: list[Value] | None = None
 
     def reading(self, hints: bytes) -> SteppedReading:
         return Reading(self.topic, self.payload, self.arrived, self.is_synchronised, with_hints(self.options, hints))
@@ -36,5 +37,7 @@ class Arrival:
 
     def values_before(self, memory: Memory) -> list[Value]:
         """Read the topic's last payload again. A large one is not kept, and has no values."""
-        options = with_hints(self.options, memory.hints.naming())
-        return read(self.topic, memory.last_payload, memory.heard, self.is_synchronised, options).values
+        if self._before is None:
+            options = with_hints(self.options, memory.hints.naming())
+            self._before = read(self.topic, memory.last_payload, memory.heard, self.is_synchronised, options).values
+        return self._before

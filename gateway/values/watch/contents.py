@@ -25,7 +25,7 @@ _LOST: Final = re.compile(r"lost|dead|(?:connection|link)[ _-]?(?:lost|down|clos
 _PART_CODE: Final = re.compile(r"(?=(?:\D*\d){5})[\w./-]+")  # a scanner reads these between its plain numbers
 
 
-def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> None:
+def follow_contents(memory: Memory, view: View, hints: Hints, login: str, arrived: int) -> None:
     added = 0
     for value in view.notable:
         series = memory.series.get(value.name)
@@ -39,6 +39,8 @@ def follow_contents(memory: Memory, view: View, hints: Hints, arrived: int) -> N
                 added += 1
         if series is None or value.value is None:
             continue
+        if not series.login:
+            series.login = login
         if value.element_at:
             series.element_at = value.element_at
         if series.traits.may_hold_codes:

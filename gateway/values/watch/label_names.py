@@ -9,12 +9,13 @@ from gateway.values.roles import plain, words_of
 NO_LABEL: Final = 0
 PART: Final = 1  # "barcode" names what passes the device
 POSSIBLE: Final = 2  # only its behaviour can make it a label
-VAGUE: Final = 3  # "id" may as well count the messages
-HUB: Final = 4  # "logger_id" names equipment, which may report for other equipment
-EQUIPMENT: Final = 5
+SERIAL: Final = 3  # the text in "serial" is that of a device or of a part
+VAGUE: Final = 4  # "id" may as well count the messages
+HUB: Final = 5  # "logger_id" names equipment, which may report for other equipment
+EQUIPMENT: Final = 6
 
-SERIALS: Final = frozenset(["serial", "sn"])
-_NUMBERING: Final = SERIALS | frozenset("id uid name no nr num number address addr idx tag".split())
+_SERIALS: Final = frozenset(["serial", "sn"])
+_NUMBERING: Final = _SERIALS | frozenset("id uid name no nr num number address addr idx tag".split())
 _SPELLED_OUT: Final = (
     dict.fromkeys("mac macaddress hostname devicecode unitid".split(), HUB)
     | dict.fromkeys("imei eui deveui machinecode equipmentcode assetcode metercode".split(), EQUIPMENT)
@@ -49,7 +50,7 @@ def kind_of(name: str, is_text: bool) -> int:
     if plain(key) in _SPELLED_OUT:
         return _SPELLED_OUT[plain(key)]
     if words[-1] in _NUMBERING:
-        return _kind_of_numbering(words, folder.rpartition("/")[2])
+        return _kind_of_numbering(words, folder.rpartition("/")[2], is_text)
     if words[-1] in _STATES:
         return NO_LABEL
     if len(words) == 1 and (words[0] in _INSTRUMENTS or words[0] in _PLACES):
@@ -57,7 +58,7 @@ def kind_of(name: str, is_text: bool) -> int:
     return POSSIBLE if is_text or words[-1] in _ROUTES else NO_LABEL
 
 
-def _kind_of_numbering(words: list[str], parent: str) -> int:
+def _kind_of_numbering(words: list[str], parent: str, is_text: bool) -> int:
     """Judge a key such as "meter_id" by what it numbers. For a mere "id", the key of its object says that."""
     nouns = [word for word in words if word not in _NUMBERING]
     noun = (nouns or words_of(parent) or [""])[-1]
@@ -65,8 +66,10 @@ def _kind_of_numbering(words: list[str], parent: str) -> int:
         return NO_LABEL
     if noun in _PARTS:
         return PART
-    if noun in _INSTRUMENTS or (noun in _PRODUCTS and SERIALS.isdisjoint(words)):
+    if noun in _INSTRUMENTS or (noun in _PRODUCTS and _SERIALS.isdisjoint(words)):
         return HUB if noun in _HUBS else EQUIPMENT
+    if is_text and not _SERIALS.isdisjoint(words):
+        return SERIAL
     is_mere_id = not nouns and not parent.isdigit()  # the id of a list's first item is often that of an alarm
     return VAGUE if is_mere_id or noun in _PLACES else POSSIBLE
 

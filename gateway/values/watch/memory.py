@@ -10,7 +10,7 @@ from gateway.values.hinted import object_of
 from gateway.values.quoted_numbers import IDENTIFIER, kind_of_texts
 from gateway.values.roles import CACHED_KEYS_MAX, words_of
 from gateway.values.watch.clocks import DeviceClock
-from gateway.values.watch.label_names import is_about_reception, kind_of
+from gateway.values.watch.label_names import NO_LABEL, is_about_reception, kind_of
 from gateway.values.watch.turns import Identifier, Turns
 from gateway.values.watch.vague_labels import VagueLabel
 
@@ -50,8 +50,8 @@ class Traits:
         words = words_of(name.rpartition("/")[2])
         rating = rating_in(name)
         self.may_hold_codes: bool = rating is not None and rating.may_hold_da_codes
-        self.text_kind: int = kind_of(name, True)  # as a label
-        self.number_kind: int = kind_of(name, False)
+        self.text_kind: int = kind_of(name, True) if len(name) <= NAME_CHARS_MAX else NO_LABEL  # as a label
+        self.number_kind: int = kind_of(name, False) if self.text_kind != NO_LABEL else NO_LABEL
         self.may_date: bool = not _DATING.isdisjoint(words) and _OTHER_TIMES.isdisjoint(words)
         is_about_message = not _ABOUT_MESSAGE.isdisjoint(words) or is_about_reception(name)
         self.is_measurement: bool = kind_of_texts(name) != IDENTIFIER and not is_about_message

@@ -45,6 +45,7 @@ class VagueLabel(Turns):
     def __init__(self, owner: str, is_telling: bool) -> None:
         super().__init__(owner)
         self.is_telling = is_telling
+        self.may_name_device: bool = True
         self.evidence: int = 0
         self.is_likely: bool = False  # until all evidence is gone
         self.suspicions_left: int = _SUSPECTED_CHANGES
@@ -63,14 +64,34 @@ class VagueLabel(Turns):
     def is_worth_saving(self) -> bool:
         return self.is_telling or self.evidence > 0
 
+    def needs_no_weighing(self, content: str, arrived: int) -> bool:
+        """Without evidence, that holds for a content that goes on, and for one that there is no room for."""
+        if self.evidence > 0 or self.messages == 0:
+            return False
+        if not self.may_name_device:
+            return True
+        if content == self.content:
+            return content == self.owner or not self.has_stayed(STAY_MS, arrived)
+        return content not in self.sightings and len(self.sightings) == _CONTENTS_MAX and not self._has_gone(arrived)
+
+    def lacks_first_readings(self) -> bool:
+        return self.messages == 0 and self.is_telling
+
+    def lacks_last_readings(self) -> bool:
+        """A sighting has the readings of its turn's first message."""
+        return self.messages > 1 or (self.messages == 1 and self.changes == 0 and not self.is_telling)
+
+    def _has_gone(self, now: int) -> bool:
+        """Tell whether the oldest content is no device any more."""
+        return now - next(iter(self.sightings.values())).arrived >= _GONE_MS
+
     def makes_room_for(self, content: str, arrived: int, may_grow: bool) -> bool:
         """Tell whether a content can be weighed."""
         if content in self.sightings or (may_grow and len(self.sightings) < _CONTENTS_MAX):
             return True
-        oldest = next(iter(self.sightings))
-        if arrived - self.sightings[oldest].arrived < _GONE_MS:
+        if not self._has_gone(arrived):
             return False
-        del self.sightings[oldest]
+        del self.sightings[next(iter(self.sightings))]
         return True
 
     def weigh(self, content: str, now: Readings, before: Readings, arrived: int) -> None:

@@ -6,7 +6,7 @@ from gateway.values.json_fields import UUID
 from gateway.values.model import STEP_WORK, Outline, SteppedReading, Value
 from gateway.values.plans.plan import Match, Slot
 from gateway.values.watch.label_names import NO_LABEL, POSSIBLE
-from gateway.values.watch.memory import ERROR_ENDING, NAME_CHARS_MAX, NUMBERS, Memory, traits_of
+from gateway.values.watch.memory import ERROR_ENDING, NUMBERS, Memory, traits_of
 
 WORK_MAX: Final = 20 * STEP_WORK  # a larger message would hold up the other clients at its arrival
 _LABEL_CHARS_MAX: Final = 128
@@ -45,10 +45,6 @@ class View:
             return [slot.name for slot in reading.plan.slots]
         return [value.name for value in self.notable]
 
-    def name_at(self, position: int) -> str:
-        reading = self.reading
-        return reading.plan.slots[position].name if isinstance(reading, Match) else self.notable[position].name
-
     def text_at(self, position: int) -> str:
         """Return a reading as text, without making its value."""
         reading = self.reading
@@ -56,13 +52,20 @@ class View:
             return reading.text_of(reading.plan.slots[position])
         return str(self.notable[position].value)
 
-    def labels(self) -> list[tuple[int, int]]:
-        """Return the position and the kind of each value that may be a label."""
+    def labels(self) -> list[tuple[int, str, int]]:
+        """Return the position, the name and the kind of each value that may be a label."""
         reading = self.reading
         if isinstance(reading, Match) and reading.plan.labels is not None:
             return reading.plan.labels
-        kinds = [kind_of_value(value) for value in self.values()]
-        labels = [(position, kind) for position, kind in enumerate(kinds) if kind != NO_LABEL]
+        labels: list[tuple[int, str, int]] = []
+        for position, value in enumerate(self.values()):
+            content = value.value
+            if isinstance(content, str):
+                kind = _kind_of_text(value, content)
+            else:
+                kind = traits_of(value.name).number_kind if type(content) is int else NO_LABEL
+            if kind != NO_LABEL and not value.is_tag:
+                labels.append((position, value.name, kind))
         if isinstance(reading, Match):
             reading.plan.labels = labels
         return labels
@@ -112,14 +115,12 @@ class View:
             self.first_name = result.values[0].name
 
 
-def kind_of_value(value: Value) -> int:
-    content = value.value
-    is_text = isinstance(content, str) and 0 < len(content) <= _LABEL_CHARS_MAX and "." not in value.number
-    if not (is_text or type(content) is int) or value.is_tag or len(value.name) > NAME_CHARS_MAX:
+def _kind_of_text(value: Value, text: str) -> int:
+    if not 0 < len(text) <= _LABEL_CHARS_MAX or "." in value.number:
         return NO_LABEL
     traits = traits_of(value.name)
-    kind = traits.text_kind if is_text and not value.number else traits.number_kind
-    is_uuid_of_item = kind > POSSIBLE and value.item != 0 and UUID.fullmatch(str(content)) is not None
+    kind = traits.number_kind if value.number else traits.text_kind
+    is_uuid_of_item = kind > POSSIBLE and value.item != 0 and UUID.fullmatch(text) is not None
     return POSSIBLE if is_uuid_of_item else kind
 
 
