@@ -139,7 +139,8 @@ class VagueLabel(Turns):
         owner = self.sightings.get(self.owner)
         if self.evidence > 0 and owner is not None:
             has_jumped = has_jumped or _has_jumped(now, owner.readings, _JUMP)
-        if is_token or (is_counted and not (has_jumped and _number_in(content) <= _SUSPECTED_CHANGES)):
+        may_number_devices = has_jumped and not (content.isdecimal() and _number_in(content) > _SUSPECTED_CHANGES)
+        if is_token or (is_counted and not may_number_devices):
             self.suspicions_left = 0
         if self.is_telling and self.suspicions_left > 0 and has_jumped and not self.is_likely:
             self.add_evidence(0 if self.evidence else 1)

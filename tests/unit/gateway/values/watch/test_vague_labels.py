@@ -84,6 +84,13 @@ def test_the_clock_of_a_receiver_is_no_counter_of_one_device(per_s):
     assert plant.good("rms") == {"rms": [1] * 10}
 
 
+def test_meters_with_consecutive_serial_numbers_share_no_good_series():
+    plant = Plant()
+    for n in range(12):
+        plant.send({"id": f"33B12259{28 + n % 4}", "kwh": (31, 0, 56, 117)[n % 4] + n // 4 / 100})
+    assert plant.good("kwh") == {"kwh": [31, 31.01, 31.02]}
+
+
 def test_door_contacts_without_a_number_are_found():
     plant = Plant()
     for n in range(30):
