@@ -19,7 +19,7 @@ _NUMBERING: Final = _SERIALS | frozenset("id uid name no nr num number address a
 _SPELLED_OUT: Final = (
     dict.fromkeys("mac macaddress hostname devicecode unitid".split(), HUB)
     | dict.fromkeys("imei eui deveui machinecode equipmentcode assetcode metercode".split(), EQUIPMENT)
-    | dict.fromkeys("barcode dmc datamatrix qrcode partcode".split(), PART)
+    | dict.fromkeys("barcode datamatrix qrcode partcode productcode".split(), PART)
     | {"unit": VAGUE, "devaddr": NO_LABEL}  # the latter is a radio address, which changes at each join
 )
 _HUBS: Final = frozenset("device dev node logger thing plc controller collection writer".split())
@@ -31,10 +31,10 @@ _PRODUCTS: Final = frozenset(  # they are equipment, but their serial number is 
 )
 _PLACES: Final = frozenset("group site building room zone line station host sender item point".split())
 _ROUTES: Final = frozenset("port channel ch slot phase axis index type".split())
-_PARTS: Final = frozenset("part workpiece piece".split())
+_PARTS: Final = frozenset("part workpiece piece product package pack box carton bottle barcode dmc epc vin".split())
 _STATES: Final = frozenset(
     "state status mode result quality event action reason error alarm fault message msg text step order job task "
-    "batch lot recipe product program tool carrier pallet operator user".split()
+    "batch lot recipe program tool carrier pallet operator user".split()
 )
 _CHOICES: Final = frozenset("active current selected target next last previous lead duty standby".split())
 _RECEPTION: Final = re.compile(r"rssi|snr|signal|antenna|rx_?(?:info|meta)|wifi|(?:gateway|hotspot)s?/", re.IGNORECASE)
@@ -51,6 +51,8 @@ def kind_of(name: str, is_text: bool) -> int:
         return _SPELLED_OUT[plain(key)]
     if words[-1] in _NUMBERING:
         return _kind_of_numbering(words, folder.rpartition("/")[2], is_text)
+    if words[-1] in _PARTS and is_text:
+        return PART
     if words[-1] in _STATES:
         return NO_LABEL
     if len(words) == 1 and (words[0] in _INSTRUMENTS or words[0] in _PLACES):

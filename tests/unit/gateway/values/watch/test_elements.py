@@ -15,6 +15,7 @@ def present(plant):
 
 ALARMS = {
     "numbers": lambda codes, now: {"speed": 60, "alarms": codes},
+    "null for none": lambda codes, now: {"a": 1, "b": 2, "c": 3, "d": 4, "alarms": codes or None},
     "only the list": lambda codes, now: {"alarms": codes},
     "a bare list": lambda codes, now: codes,
     "a tag's value": lambda codes, now: {"name": "alarms", "value": codes},

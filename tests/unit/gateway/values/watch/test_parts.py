@@ -9,7 +9,13 @@ VERDICTS = [("quality", "OK", "NOK"), ("quality", True, False), ("status", "Good
 
 @pytest.mark.parametrize(("key", "passed", "rejected"), [*VERDICTS, ("valid", 1, 0)])
 @pytest.mark.parametrize(
-    "part", [lambda n: {"barcode": f"A{n}"}, lambda n: {"serial": f"A{n}"}, lambda n: {"part": {"id": 7000 + n}}]
+    "part",
+    [
+        lambda n: {"barcode": f"A{n}"},
+        lambda n: {"serial": f"A{n}"},
+        lambda n: {"box": f"A{n}"},
+        lambda n: {"part": {"id": 7000 + n}},
+    ],
 )
 def test_rejected_part_has_good_readings(key, passed, rejected, part):
     plant = Plant()
