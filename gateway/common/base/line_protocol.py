@@ -23,6 +23,7 @@ GATEWAY_TAG: Final = ",gateway="
 TOPIC_TAG: Final = ",topic="
 METRIC_TAG: Final = ",metric="
 PART_TAG: Final = ",part="
+SUPERSEDED_TAG: Final = ",superseded=1"  # before all others: an output is to delete this point, and not to store it
 
 # The fields of the layout "values". The reading comes first, and the notes on it follow.
 NUMBER: Final = "value"
@@ -60,8 +61,16 @@ VALUE_POINT_PATTERN: Final = (
     r"(?: (?P<nanoseconds>\d++))?\n"
 )
 
+_TAGS: Final = re.compile(TAGS_PATTERN.encode(), re.DOTALL)
 _SPECIAL: Final = re.compile(r"[ ,=\\\x00-\x1f]|%(?=[0-9A-F]{2})")
 _ESCAPE: Final = re.compile(r"\\(.)|%([0-9A-F]{2})")
+
+
+def key_of(point: bytes) -> bytes:
+    """Return a point's tags and time, which identify its row."""
+    tags = _TAGS.match(point)
+    assert tags is not None
+    return tags[0] + point[point.rfind(b" ") :]
 
 
 def stored_topic(topic: str) -> str:

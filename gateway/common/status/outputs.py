@@ -25,6 +25,7 @@ class Assurance(TypedDict):
     proof: str  # for the report
     proof_note: str | None
     warning: str | None  # a failure that does not stop the writes
+    no_delete_reason: NotRequired[str]  # why rows stay when they get other names, or ""
 
 
 class LastRun(TypedDict):

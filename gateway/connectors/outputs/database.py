@@ -80,6 +80,7 @@ class Found(NamedTuple):
     no_mark_reason: str = ""  # why a mark cannot be kept
     unsafe_reason: str = ""  # why the server's confirmation does not mean that a value is stored
     can_read_rows: bool = True
+    no_delete_reason: str = ""  # why single rows cannot be deleted
 
 
 class FactsRefusedError(Exception):
@@ -125,6 +126,9 @@ class Database(Protocol):
 
     def write(self, points: Sequence[bytes], receipt: Receipt | None = None, is_resent: bool = False) -> None:
         """Return when all points are committed. Writing one again changes nothing. Raises RefusedValuesError."""
+
+    def delete(self, points: Sequence[bytes]) -> None:
+        """Delete the rows of these points, unless they have another reading by now. Raises RefusedValuesError."""
 
     def accepts_others(self, stored_point: bytes) -> bool:
         """Tell whether the server still takes values like this one, which may be empty. It adds no row."""

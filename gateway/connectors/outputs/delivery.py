@@ -13,6 +13,7 @@ import itertools
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, final
 
+from gateway.common.base.line_protocol import key_of
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
@@ -39,6 +40,19 @@ def _points_in(batch: list[Message]) -> list[bytes]:
     for message in batch:
         points += message.points
     return points
+
+
+def _superseded_by(batch: list[Message], refusals: Refusals) -> list[bytes]:
+    """Return what to delete for the messages that are stored whole, unless another has just written it."""
+    superseded: list[bytes] = []
+    start = 0
+    for message in batch:
+        end = start + len(message.points)
+        if message.superseded and not message.is_given_up and refusals.keys().isdisjoint(range(start, end)):
+            superseded += message.superseded
+        start = end
+    written = set(map(key_of, _points_in(batch))) if superseded else set()
+    return [point for point in superseded if key_of(point) not in written]
 
 
 def _divided(batch: list[Message], refusals: Refusals) -> list[Message] | None:
@@ -202,6 +216,8 @@ class Delivery:
                 batch = divided
             elif losses == self._watch.losses:
                 break
+        if is_resent:
+            await writer.delete(_superseded_by(batch, refusals))
         points = _points_in(batch)
         stored = self._count_readable(points) - self._count_readable([points[at] for at in refusals])
         self._values += stored

@@ -62,7 +62,7 @@ class Inbox:
         except ValueError as error:
             self.reject(packet.packet_id, str(error))
             return
-        if not message.points:
+        if not message.points and not message.superseded:
             self._mqtt.acknowledge(packet)
         elif message.original:
             self._resent.add(message)

@@ -15,10 +15,11 @@ written to this database, this output answers for its rows from then on.
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, Unpack, final
 
 from gateway.broker_access.control_stream import ControlStream
+from gateway.common.base.line_protocol import key_of
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.control import commands
 from gateway.common.control.results import Expectation
@@ -133,6 +134,16 @@ class LossWatch:
             expected.note_point(last_point.decode(), is_copy=bool(originals))
         changed = {key: getattr(expected, key) for key in _CHANGED_BY_WRITES}
         await self._control.tell(commands.output_expected.call(name=self._name, expected=changed))
+
+    async def expect_deletion(self, points: Iterable[bytes]) -> None:
+        """Call it first, or a check would take these rows for lost."""
+        keys = set(map(key_of, points))
+        async with self._checking:
+            expected = self._expected
+            kept = [sample for sample in expected.samples if key_of(sample.point.encode()) not in keys]
+            if len(kept) < len(expected.samples) or key_of(expected.newest_point.encode()) in keys:
+                expected.samples, expected.newest_point = kept, ""
+                await self._tell_broker(expected=vars(expected), must_save=True)
 
     def note_failure(self, error: UnavailableError) -> None:
         self._has_failed = True
@@ -250,6 +261,7 @@ class LossWatch:
             proof = PROOF_UNVERIFIED
             note = f"lost rows may go unnoticed, because the progress mark cannot be kept: {self._no_mark_reason}"
         self.assurance["proof"], self.assurance["proof_note"] = proof, note
+        self.assurance["no_delete_reason"] = found.no_delete_reason if found.can_read_rows else "it answers no queries"
         must_save, self._must_save = self._must_save, False
         await self._tell_broker(
             expected=vars(self._expected),

@@ -3,12 +3,14 @@
 from collections import deque
 from typing import Final, NamedTuple, final
 
+from gateway.common.base.line_protocol import SUPERSEDED_TAG
 from gateway.common.base.output_notes import BACKLOG, LogPosition, original_of, split_gateway
 from gateway.connectors.outputs.points import of_gateway, points_of
 from gateway.mqtt.packets import Publish
 
 BATCH_BYTES: Final = 3 << 19
 _USUAL_NOTES: Final = (BACKLOG, b"")
+_SUPERSEDED: Final = SUPERSEDED_TAG.encode()
 
 
 class Message(NamedTuple):
@@ -21,6 +23,7 @@ class Message(NamedTuple):
     is_given_up: bool = False  # it becomes a dead letter for ``reason``, once its other points are decided
     whole: Message | None = None  # as it has arrived, if some of its points are stored
     losses: int = 0  # how often the database had lost rows when they were
+    superseded: list[bytes] | None = None  # points to delete, once all the others are stored
 
     def reduced_to(self, points: list[bytes], losses: int) -> Message:
         return self._replace(points=points, size=sum(map(len, points)), whole=self.whole or self, losses=losses)
@@ -60,7 +63,13 @@ def message_of(packet: Publish) -> Message:
     """Raises ValueError if its payload has anything but points."""
     gateway, note = ("", packet.props) if packet.props in _USUAL_NOTES else split_gateway(packet.props)
     points = points_of(packet.payload)
-    if gateway:
-        points = of_gateway(points, gateway)
     original = None if note in _USUAL_NOTES else original_of(note)
-    return Message(packet.packet_id, points, len(packet.frame), original, note == BACKLOG)
+    superseded: list[bytes] = []
+    if original is not None and _SUPERSEDED in packet.payload:
+        superseded = [point.removeprefix(_SUPERSEDED) for point in points if point.startswith(_SUPERSEDED)]
+        points = [point for point in points if not point.startswith(_SUPERSEDED)]
+    if gateway:
+        points, superseded = of_gateway(points, gateway), of_gateway(superseded, gateway)
+    return Message(
+        packet.packet_id, points, len(packet.frame), original, note == BACKLOG, superseded=superseded or None
+    )

@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from itertools import batched
 from typing import Final, final
 
 from gateway.common.base.backoff import backoff, longest_pause_s
@@ -25,6 +27,7 @@ from gateway.connectors.outputs.refusal_search import RefusalSearch
 RETRY_S, RETRY_S_MAX = 0.25, 10.0
 RETRY_AFTER_S_MAX: Final = 300.0  # of a pause that the server asks for
 QUIET_ATTEMPTS: Final = 1  # the server may merely have closed an idle connection
+DELETED_AT_ONCE: Final = 2500  # points
 DIVISIONS_MAX: Final = 24  # in one search for refused points; enough to find the first
 
 type Refusals = dict[int, RefusedValuesError]
@@ -83,6 +86,15 @@ class Writer:
         if last_reason and len(refusals) < len(points):
             await self._until_answered(self._write_receipt)
         return refusals
+
+    async def delete(self, points: list[bytes]) -> None:
+        """If the server refuses, the rows stay and the health says so. That must not stop the values."""
+        try:
+            for some in batched(points, DELETED_AT_ONCE, strict=False):
+                await self._watch.expect_deletion(some)
+                await self._until_answered(partial(asyncio.to_thread, self._database.delete, some))
+        except RefusedValuesError as error:
+            self._watch.assurance["warning"] = f"it cannot delete the rows under former names: {error}"
 
     def _narrow_down(
         self, points: Sequence[bytes], group: Sequence[int], error: RefusedValuesError, refusals: Refusals

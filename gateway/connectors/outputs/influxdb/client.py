@@ -12,10 +12,12 @@ import re
 import time
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
+from itertools import groupby
 from typing import Any, Final, final
 from urllib.parse import urlencode
 
-from gateway.common.base.line_protocol import GATEWAY_TAG, METRIC_TAG, escaped, unescaped
+from gateway.common.base.line_protocol import GATEWAY_TAG, METRIC_TAG, QUALITY, TEXT_PATTERN, UNIT, escaped, unescaped
+from gateway.common.errors import reraised
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.facts import Complete
@@ -51,6 +53,7 @@ _LINE_OF_V3: Final = re.compile(r'"line_number":\s*(\d{1,9}),\s*"error_message":
 _LINE_OF_CLOUD: Final = re.compile(r"(?:^|line\(s\): ?)line (\d{1,9}): (.*)", re.MULTILINE)
 _COLUMN_LIMIT: Final = re.compile(r"exceed number of columns")
 _BUCKET_ID: Final = re.compile(r"[0-9a-f]{16}")
+_BAD: Final = re.compile(rf"[ ,]{QUALITY}=0i(?:,{UNIT}={TEXT_PATTERN})? \d+\n\Z".encode(), re.DOTALL)
 _TAG: Final = re.compile(r",([\w.-]+)=((?:[^,\\]|\\.)*+)")
 
 
@@ -141,6 +144,34 @@ class InfluxDb:
             points if self._row.has_fields else {point.partition(METRIC_TAG.encode())[0] + b" " for point in points}
         )
         return {column_of(beginning)[1] for beginning in beginnings}
+
+    def _why_no_delete(self) -> str:
+        if self._row.has_fields:
+            return "InfluxDB cannot delete a field of a point"
+        return "this server cannot delete points" if self._is_v3 or self._is_cloud or self._is_victoria_metrics else ""
+
+    def delete(self, points: Sequence[bytes]) -> None:
+        """InfluxDB deletes a period of a series. So look first, and leave out the times of any other points.
+
+        The quality tells the end of a series from a reading that has replaced it.
+        """
+        if reason := self._why_no_delete():
+            raise RefusedValuesError(reason)
+        with reraised(_UnreadableError, as_=RefusedValuesError):
+            for tags, own in groupby(sorted(points), lambda point: column_of(point)[1]):
+                self._delete_from(self._selection_of(self._tags_for(tags) + tags), list(own))
+
+    def _delete_from(self, series: str, points: list[bytes]) -> None:
+        is_bad = {time_of(point): bool(_BAD.search(point)) for point in points}
+        stored = self._query(f"SELECT {QUALITY} {series} AND time >= {min(is_bad)} AND time <= {max(is_bad)}")
+        for is_superseded, run in groupby(stored, lambda row: is_bad.get(row["time"]) == (row[QUALITY] == 0)):
+            if is_superseded:
+                times = [row["time"] for row in run]
+                self._query(f"DELETE {series} AND time >= {times[0]} AND time <= {times[-1]}", is_change=True)
+
+    def _selection_of(self, tags: bytes) -> str:
+        measurement = self._measurement.replace('"', '\\"')
+        return f'FROM "{measurement}" WHERE {" AND ".join(_conditions_for(tags.decode()))}'
 
     def accepts_others(self, stored_point: bytes) -> bool:
         try:
@@ -328,7 +359,7 @@ class InfluxDb:
         if mark is None and self._is_dated:
             with contextlib.suppress(UnavailableError if self._is_v3 else _UnreadableError):
                 mark = self._read_mark(own)  # InfluxDB 3 Core refuses a query over many days
-        return Found(mark, {row.get("receipt", 0) for row in rows})
+        return Found(mark, {row.get("receipt", 0) for row in rows}, no_delete_reason=self._why_no_delete())
 
     def _read_mark(self, selection: str) -> Mark | None:
         for row in self._query(f"SELECT max(number) AS number, log_offset, complete_until {selection}"):
@@ -340,10 +371,9 @@ class InfluxDb:
 
     def has_row(self, point: bytes) -> bool:
         first_field, tags = column_of(point)
-        conditions = [f"time = {time_of(point)}", *_conditions_for((self._tags_for(point) + tags).decode())]
-        measurement = self._measurement.replace('"', '\\"')
+        series = self._selection_of(self._tags_for(point) + tags)
         fields = '"' + first_field.decode().replace("\\", "") + '"' if self._row.has_fields else "quality, error"
-        return bool(self._query(f'SELECT {fields} FROM "{measurement}" WHERE {" AND ".join(conditions)} LIMIT 1'))
+        return bool(self._query(f"SELECT {fields} {series} AND time = {time_of(point)} LIMIT 1"))
 
     def _query_target(self) -> dict[str, str]:
         """InfluxQL finds a bucket named DATABASE/POLICY, as after an upgrade from InfluxDB 1, only by its two parts."""
@@ -362,12 +392,13 @@ class InfluxDb:
         self._queried_name = name
         return True
 
-    def _query(self, text: str) -> list[dict[str, Any]]:
-        answer = self._http.get("/query?" + urlencode({**self._query_target(), "epoch": "ns", "q": text}))
+    def _query(self, text: str, is_change: bool = False) -> list[dict[str, Any]]:
+        path = "/query?" + urlencode({**self._query_target(), "epoch": "ns", "q": text})
+        answer = self._http.post(path, b"") if is_change else self._http.get(path)
         self._note_server(answer)
         if _NO_DATABASE.search(answer.body.decode(errors="replace")) and b'"series"' not in answer.body:
             if self._look_up_bucket():
-                return self._query(text)
+                return self._query(text, is_change)
             self._write_nothing()
             if self._row.token and not self._is_v3:  # InfluxDB 3 passes the check, since a write creates the database
                 raise _UnreadableError(f"the token may write to {self._row.database}, but not read it")

@@ -32,6 +32,7 @@ from gateway.connectors.outputs.points import time_of
 from gateway.connectors.outputs.postgresql import schema
 from gateway.connectors.outputs.postgresql.cells import SetRow
 from gateway.connectors.outputs.postgresql.connection import SHORT_LOCK_WAIT, Session, Statement
+from gateway.connectors.outputs.postgresql.fact_schema import upgrade_catalog
 from gateway.connectors.outputs.postgresql.facts import FactTables
 from gateway.connectors.outputs.postgresql.names import Names
 from gateway.connectors.outputs.postgresql.rows import DAY_MS, Rows
@@ -47,6 +48,7 @@ SORTINGS_MAX: Final = 3  # of one batch, while other writers change the sets
 _STORED: Final = [(True,)]
 TOO_OLD: Final = "values beyond retention: check the device's clock, and the destination's retention"
 _INTERRUPTED: Final = ("08", "53", "57")  # classes of SQLSTATE: connection, resources, shutdown or timeout
+_CANNOT_DELETE: Final = (*ABOUT_VALUES, "0A", "42", "55000")  # also a missing right, and a table that allows none
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _TRIAL_POINT: Final = f"{TOPIC_TAG}forebay{METRIC_TAG}trial {NUMBER}=0,{GOOD_QUALITY} 0\n".encode()
 # The index of times looks cheap to the planner for rows that are newer than its statistics.
@@ -69,7 +71,9 @@ SELECT named.oid IS NOT NULL, data.oid IS NOT NULL AND named.relkind = 'v', data
         SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore'),
     current_schema() IS NULL AND EXISTS (SELECT FROM pg_class WHERE relname = %(table)s),
     extract(epoch FROM now())::bigint, extract(epoch FROM pg_postmaster_start_time())::text,
-    EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass(%(tags)s) AND attname = 'set_id')
+    EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass(%(tags)s) AND attname = 'set_id'),
+    has_table_privilege(coalesce(data.oid, named.oid), 'DELETE')
+        AND has_table_privilege(to_regclass(%(sets)s), 'DELETE') IS NOT false
 FROM to_regclass(%(progress)s) AS progress
     LEFT JOIN pg_class AS named ON named.oid = to_regclass(%(values)s)
     LEFT JOIN pg_class AS data ON data.oid = to_regclass(%(data)s)"""
@@ -88,6 +92,7 @@ class _Catalogue(NamedTuple):
     now_s: int
     server_start: str
     has_sets: bool = False
+    may_delete: bool | None = None  # None = there is no table
 
 
 class _OutdatedSetsError(Exception):
@@ -232,6 +237,7 @@ class PostgreSql:
         chores: dict[str, Statement] = {
             "create a partition": (months, None),
             "make its view writable": (schema.upgrade_view(names), None),
+            "update its catalog": (upgrade_catalog(names), None),
         }
         if keep:
             chores["delete old rows"] = t"SELECT {SQL(names.expire):q}({timedelta(seconds=keep)})"
@@ -394,6 +400,20 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
         )
         return list(reasons)
 
+    def delete(self, points: Sequence[bytes]) -> None:
+        with self._connected():
+            if time.monotonic() >= self._layout_until:
+                self._read_catalogue()
+            parameters = self._parameters_with_period(Rows(points, self._gateway))
+            try:
+                self._session.run(_BY_KEY, *((statement, parameters) for statement in self._statements.delete()))
+            except psycopg.Error as error:
+                if not (error.sqlstate or "").startswith(_CANNOT_DELETE):
+                    raise
+                raise RefusedValuesError(self._session.reason_of(error)) from None
+            finally:
+                self._book.forget_periods()
+
     def accepts_others(self, stored_point: bytes) -> bool:
         """Try it with the present time, since today's partition may be what is missing."""
         point = b"%b %d\n" % ((stored_point or _TRIAL_POINT).rpartition(b" ")[0], time.time_ns())
@@ -429,10 +449,12 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
             return []
         return [(self._statements.add_tags(), rows.tag_arrays())]
 
-    def _find_of(self, rows: Rows, must_be_equal: bool) -> Statement:
+    def _parameters_with_period(self, rows: Rows) -> dict[str, object]:
         times = rows.times_ms()
-        period = {"first": _moment(min(times)), "last": _moment(max(times))}
-        return self._statements.find(must_be_equal), self._parameters(rows) | period
+        return self._parameters(rows) | {"first": _moment(min(times)), "last": _moment(max(times))}
+
+    def _find_of(self, rows: Rows, must_be_equal: bool) -> Statement:
+        return self._statements.find(must_be_equal), self._parameters_with_period(rows)
 
     # The facts
 
@@ -464,6 +486,8 @@ WHERE month BETWEEN now() - interval '13 months' AND now() + interval '7 days' O
             found = Found(table=catalogue.identity, unsafe_reason=catalogue.unsafe_reason)
             if not catalogue.has_table:
                 return found._replace(lacks_table=True)
+            if not catalogue.may_delete:
+                found = found._replace(no_delete_reason=f"the user {self._row.login} lacks the right DELETE")
             self._write_nothing()  # a standby or an unfinished restore has lost nothing yet
             found = found._replace(table=f"{catalogue.identity} {self._timeline()}")
             if catalogue.may_use_progress is None and catalogue.may_create:

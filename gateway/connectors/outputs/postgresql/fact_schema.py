@@ -19,6 +19,7 @@ _KEEP_VALUES: Final = (
 )  # the values that arrive in such a period are as good as ever
 _NAMES: Final = {"machine": "text", "label": "text", "machine_group": "text"}
 _TAG_COLUMNS: Final = {"gateway": "text", "source": "text", "name": "text", "unit": "text"}
+_HAS_ROWS: Final = "tag_id = listed.id"  # the catalog's condition, by which an older one is told apart
 _IN_KEYS: Final = ("gateway", "source", "name")  # an index serves only a condition with its collation
 
 
@@ -59,6 +60,22 @@ END IF;
     END LOOP;
 END $facts$;
 """
+
+
+def upgrade_catalog(names: Names) -> str:
+    """Return one statement that makes an old catalog leave out the tags without rows, if the login owns it."""
+    home = names.at_home()
+    return f"""\
+DO $upgrade$ BEGIN
+IF (SELECT strpos(prosrc, '{_HAS_ROWS}') = 0 AND pg_has_role(proowner, 'USAGE')
+    AND has_schema_privilege(pronamespace, 'CREATE') FROM pg_proc WHERE oid = to_regproc('{names.catalog_rows}')) THEN
+    IF {has_sets(names)} THEN
+{names.executed_at_home(_catalog_of_tags(home, True))}\
+    ELSE
+{names.executed_at_home(_catalog_of_tags(home, False))}\
+    END IF;
+END IF;
+END $upgrade$"""
 
 
 def grant_facts(names: Names, login: str) -> str:
@@ -134,7 +151,9 @@ def _catalog_of_tags(names: Names, has_sets: bool) -> str:
     """A tag's row keeps its first unit, so the present unit is that of its last value."""
     is_tag = "(last.gateway, last.source, last.name) = (tags.gateway, tags.source, tags.name)"
     last_unit = f"(SELECT last.unit FROM ({last_rows(names, has_sets)}) AS last WHERE {is_tag} LIMIT 1)"
-    return _catalog(names, f"SELECT * FROM {names.tags} WHERE part <= 1", last_unit)
+    tables = (names.days, names.data) if has_sets else (names.data,)
+    has_rows = " OR ".join(f"(SELECT true FROM {table} WHERE {_HAS_ROWS} LIMIT 1)" for table in tables)
+    return _catalog(names, f"SELECT * FROM {names.tags} AS listed WHERE part <= 1 AND ({has_rows})", last_unit)
 
 
 def _catalog(names: Names, tags: str, last_unit: str) -> str:

@@ -17,6 +17,9 @@ from gateway.connectors.outputs.postgresql.readings import CELL_COLUMNS, has_cel
 STEP_S: Final = 600  # to which the periods of the days are rounded
 SORTED: Final = "forebay.is_sorted"  # a setting of the transaction
 _CELLS: Final = ", ".join(CELL_COLUMNS)
+_ARRAYS: Final = ",\n    ".join(  # from cells with their places ``at``
+    f"(array_agg({name} ORDER BY at))[1:max(at) FILTER (WHERE {name} IS NOT NULL)]" for name in CELL_COLUMNS
+)
 _AS_OWNER: Final = "LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp"
 
 
@@ -98,6 +101,33 @@ UPDATE {names.sets} AS stored SET ({_CELLS})
         DELETE FROM {names.sets} WHERE {is_row} AND num_nonnulls(value, quality, value_bool) = 0;"""
 
 
+def delete_cells(names: Names, batch: str, compared: str, in_period: str) -> list[str]:
+    """Return the statements that clear the cells of some narrow rows, and delete the rows and days left without any.
+
+    Deletions go forward in time, so a search from the end of a day soon finds a cell.
+    """
+    is_row = f"(stored.set_id, stored.time, stored.tie) = (batch.set_id, batch.time, batch.tie) AND {in_period}"
+    is_equal = " AND ".join(f"stored.{name}[place] IS NOT DISTINCT FROM batch.{name}" for name in compared.split(", "))
+    cells = ", ".join(f"CASE WHEN at <> ALL (places) THEN stored.{name}[at] END AS {name}" for name in CELL_COLUMNS)
+    return [
+        f"""\
+UPDATE {names.sets} AS stored SET ({_CELLS}) = (SELECT {_ARRAYS} FROM (
+    SELECT at, {cells} FROM generate_series(1, {SET_SIZE}) AS at
+) AS cells) FROM (
+    SELECT batch.set_id, batch.time, batch.tie, array_agg(place) AS places
+    FROM ({batch}) AS batch JOIN {names.sets} AS stored ON {is_row} WHERE {is_equal} GROUP BY 1, 2, 3
+) AS batch WHERE {is_row}""",
+        f"""\
+DELETE FROM {names.sets} AS stored USING ({batch}) AS batch
+WHERE {is_row} AND num_nonnulls(stored.value, stored.quality, stored.value_bool) = 0""",
+        f"""\
+DELETE FROM {names.days} AS period USING {names.tags} AS tag
+WHERE tag.id = ANY (%(tag_id)s::bigint[]) AND tag_id = tag.id AND since <= %(last)s AND until > %(first)s AND (
+    SELECT time FROM {names.sets} AS stored WHERE set_id = tag.set_id AND {has_cell("stored", "tag.place")}
+        AND time >= period.since AND time < period.until ORDER BY time DESC LIMIT 1) IS NULL""",
+    ]
+
+
 def create_functions(names: Names) -> str:
     """``names`` must have their schema, because others may be able to create functions there."""
     return f"""\
@@ -141,9 +171,6 @@ def _merged(names: Names) -> str:
         f"CASE WHEN at = cleared THEN NULL WHEN is_given THEN given_{name}[at] ELSE stored_{name}[at] END AS {name}"
         for name in CELL_COLUMNS
     )
-    arrays = ",\n    ".join(
-        f"(array_agg({name} ORDER BY at))[1:max(at) FILTER (WHERE {name} IS NOT NULL)]" for name in CELL_COLUMNS
-    )
     lengths = ", ".join(f"cardinality({row}_{name})" for row in ("stored", "given") for name in list(CELL_COLUMNS)[:3])
     return f"""\
 CREATE OR REPLACE FUNCTION {names.merged}({parameters("stored_")},
@@ -151,7 +178,7 @@ CREATE OR REPLACE FUNCTION {names.merged}({parameters("stored_")},
     {parameters("OUT merged_")})
 LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 AS $body$ BEGIN
-SELECT {arrays}
+SELECT {_ARRAYS}
 INTO {", ".join(f"merged_{name}" for name in CELL_COLUMNS)}
 FROM (SELECT at, {cells}
     FROM generate_series(1, greatest({lengths})) AS at,

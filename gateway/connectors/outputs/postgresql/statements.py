@@ -6,6 +6,7 @@ from typing import Final, final
 from gateway.connectors.outputs.postgresql.names import Names
 from gateway.connectors.outputs.postgresql.readings import VALUE_COLUMNS
 from gateway.connectors.outputs.postgresql.schema import KEY, note_of, text_of
+from gateway.connectors.outputs.postgresql.set_schema import delete_cells
 
 LOCK_NOT_AVAILABLE: Final = "55P03"  # this SQLSTATE stands in place of the reason of a row that has met a lock
 TYPES: Final = {
@@ -16,6 +17,7 @@ TYPES: Final = {
 # Classes of SQLSTATE: data exceptions, constraints, a view's check option, limits of a row, and errors from triggers
 ABOUT_VALUES: Final = ("22", "23", "44", "54", "P0")
 _READING: Final = ("value", "value_integer", "value_bool", "value_text", "quality", "unit", "error")
+_COMPARED: Final = "value, value_bool, value_text"  # before a deletion. Another release may have judged the quality.
 _TAG: Final = ("tag_id", "gateway", "source", "name", "part", "unit")
 TIME_AND_TIE: Final = (
     "timestamptz 'epoch' + ns / 1000000 * interval '1 millisecond' AS time, mod(ns, 1000000)::integer AS tie"
@@ -104,6 +106,20 @@ FROM ({self._rows(given, more=", index")} OFFSET 0) AS batch, LATERAL (
     WHERE ({_of("stored", self._key)}) = ({_of("batch", self._key)})
         AND stored.time BETWEEN %(first)s AND %(last)s LIMIT 1
 ) AS stored"""
+
+    def delete(self) -> list[str]:
+        """Delete the rows that have the given readings, in one transaction. It takes the times of ``find``.
+
+        The view could do that too, but takes some milliseconds for each row.
+        """
+        in_period = "stored.time BETWEEN %(first)s AND %(last)s"
+        narrow = f"""\
+DELETE FROM {self._table} AS stored USING ({self._rows(self._given)}) AS batch
+WHERE ({_of("stored", self._key)}) = ({_of("batch", self._key)}) AND {in_period}
+    AND ({_of("stored", _COMPARED)}) IS NOT DISTINCT FROM ({_of("batch", _COMPARED)})"""
+        if not self.has_sets:
+            return [narrow]
+        return [narrow, *delete_cells(self._names, self._rows(self._given, ", set_id, place"), _COMPARED, in_period)]
 
     def write_each(self) -> str:
         """Store the rows one by one. The errors are caught on the server, so none reaches its log.
