@@ -117,6 +117,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         rows=("resend ",),
         commands=(
             commands.resend,
+            commands.resend_answered,
             commands.resend_check,
             commands.resend_receiver,
             commands.resend_progress,
@@ -155,7 +156,14 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         "gateway.broker.services.alarms.service:Alarms",
         lambda settings: True,
         rows=("source ", "client certificates", "expects destinations"),
-        commands=(commands.alarms, commands.alarm_test, commands.health, commands.surveyed, *_SOURCE_COMMANDS),
+        commands=(
+            commands.alarms,
+            commands.alarm_test,
+            commands.health,
+            commands.surveyed,
+            commands.device_question,
+            *_SOURCE_COMMANDS,
+        ),
     ),
 )
 

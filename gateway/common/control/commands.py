@@ -314,6 +314,16 @@ def resend(
 
 
 @command
+def resend_answered(*, topic: str) -> Resend | None:
+    """Begin to correct all rows of a topic by today's device field. Return None if no output takes the topic."""
+
+
+@command
+def device_question(*, topic: str, keep_split: bool = False) -> str | None:
+    """Return the field that a topic's open question is about, "" for logins, or None. It may close the question."""
+
+
+@command
 def resend_check(*, destination: str, since: str) -> list[str]:
     """List the reasons why a resend may double rows."""
 

@@ -70,6 +70,7 @@ class Resend(Period):
     stopped_at: int | None  # after an error: the earliest arrival time that may not have been queued
     original: NotRequired[bool]  # each message is read by the reading options of its arrival, not by today's
     reread: NotRequired[list[str]]  # the sources that it resends, with today's reading options and tags
+    answered_topic: NotRequired[str]  # it corrects the rows of this topic by today's ``device_field``, and no more
     takeovers: NotRequired[dict[str, tuple[int, int]]]  # by a new device's filter: the offset and time of its takeover
     count_periods: NotRequired[list[CountPeriod]]
     only_topics: NotRequired[list[str]]  # the present and former topic filters of these sources, unless it is for all

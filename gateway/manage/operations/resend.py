@@ -217,7 +217,7 @@ def resend(
         count_periods=_count_periods(gateway, sources) if sources else None,
     )
     with _audited_if_interrupted(gateway, "resend.resend", destination=destination, since=since, until=until):
-        return _result(gateway, _await_end(gateway, state), before)
+        return _result(gateway, await_end(gateway, state), before)
 
 
 @operation("POST", "/resend/folder", ADMIN, slow=True)
@@ -253,7 +253,7 @@ def from_folder(
     with _audited_if_interrupted(
         gateway, "resend.from_folder", folder=folder, destination=destination, since=since, until=until
     ):
-        return _result_of_folder(gateway, _await_end(gateway, state), before)
+        return _result_of_folder(gateway, await_end(gateway, state), before)
 
 
 @contextlib.contextmanager
@@ -265,7 +265,7 @@ def _audited_if_interrupted(gateway: Gateway, operation_name: str, **arguments: 
         raise
 
 
-def _await_end(gateway: Gateway, state: Resend) -> Resend:
+def await_end(gateway: Gateway, state: Resend) -> Resend:
     while not state["done"]:  # the broker bounds each of its waits
         gateway.progress(state["percent"], f"{state['messages']} messages")
         state = _next_state(gateway, state["id"])

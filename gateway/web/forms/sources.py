@@ -5,10 +5,11 @@ from typing import Final
 
 from gateway.common.settings.groups.source import FIELDS, SILENCE
 from gateway.common.util.working_hours import ALWAYS
-from gateway.manage.operations import broker, sources
+from gateway.manage.operations import broker, device_question, resend, sources
+from gateway.manage.operations.device_question import ONE, SEVERAL
 from gateway.web.callers import HttpError
 from gateway.web.forms import payloads
-from gateway.web.forms.fields import Field, filled, group_of, spread
+from gateway.web.forms.fields import CHOICE, Field, filled, group_of, spread
 from gateway.web.forms.form import Content, Form, Job, Note, Table, link, row_named
 from gateway.web.forms.key_fields import key_fields
 from gateway.web.render import Values
@@ -89,7 +90,42 @@ def _fix_arguments(job: Job) -> Values:
     return {"topic": job.query.get("topic", ""), "values": group_of(job.given, payloads.VALUES)}
 
 
+def _question(job: Job) -> Values:
+    return {key: job.query.get(key, "") for key in ("topic", "field")}
+
+
+async def _answers(job: Job) -> Content:
+    found = await job.run(device_question.answers, **_question(job))
+    notes = [Note(found["question"]), *(Note(caution, bad=True) for caution in found["cautions"])]
+    return Content(notes, [payloads.table(SEVERAL, found["several"]), payloads.table(ONE, found["one"])])
+
+
+async def _settled(_: Job, settled: device_question.Settled) -> Content:
+    return Content([Note(line, bad=not settled["is_complete"]) for line in settled["lines"]])
+
+
 FORMS: Final = (
+    Form(
+        path="/sources/devices",
+        title="One device or several?",
+        lead="The answer also corrects the rows that the history has, and deletes those under the former names.",
+        operation=device_question.answer,
+        load=_answers,
+        fields=(
+            Field(
+                "devices",
+                "Your answer",
+                CHOICE,
+                required=True,
+                options=(("", "Choose one"), ("several", SEVERAL), ("one", ONE)),
+            ),
+        ),
+        arguments=lambda job: _question(job) | job.given,
+        button="Answer and correct the rows",
+        result=_settled,
+        progress=resend.progress,
+        tables_first=True,
+    ),
     Form(
         path="/sources/fix",
         title="Fix how a topic is read",

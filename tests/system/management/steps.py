@@ -241,6 +241,7 @@ TRIALS = (
     Trial("report", "historian"),
     Trial("source list --suggest", "line"),
     Trial("source topics press", "other/press"),
+    Trial("source devices", "This is one device", typed=lambda operator, line: operator.run(f"{line} --field id")),
     Trial("source show press", "other/press"),
     Trial(
         "source retire press",

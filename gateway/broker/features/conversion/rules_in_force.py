@@ -91,6 +91,8 @@ class Past:
         self.end_utc: int = 0
         # It takes the destination's name and a topic, and returns None for a destination that it does not know.
         self.look_up: Callable[[str, str, Place], Rules | None] | None = None
+        # It takes that name, a topic and an offset, and returns each ``device_field`` that the rows may have had.
+        self.former_device_fields: Callable[[str, str, int], list[str]] | None = None
 
     def may_include(self, message: Message, arrived: int) -> bool:
         """Tell cheaply whether a message may have other rules than today's."""

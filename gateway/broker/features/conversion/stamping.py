@@ -22,6 +22,7 @@ from gateway.broker.core.model.message import NO_TIME, PROVISIONAL, SYNCHRONISED
 from gateway.broker.core.model.session import Connection
 from gateway.broker.features.conversion import decisions, plain_values, to_gateways
 from gateway.broker.features.conversion.clock_wait import is_undated, lacks_timestamps
+from gateway.broker.features.conversion.superseded import superseded_lines
 from gateway.common.base.carried_decisions import without_decisions
 from gateway.common.base.identity import quoted
 from gateway.common.base.ingest_properties import FOREIGN_PROPERTY, encode_ingest_properties, with_clock
@@ -196,6 +197,8 @@ def _as_values(
     core.counters.device_times_rejected += conversion.rejected_times
     if conversion.has_undated:
         _note_undated(core, delivery)
+    if message.is_copy:
+        return conversion.output + superseded_lines(core, connection, message, options, conversion, now)
     return conversion.output
 
 

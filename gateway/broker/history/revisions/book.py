@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from gateway.broker.features.conversion.rules_in_force import Place, Rules, rules_of_ends
 from gateway.broker.history.revisions.line_rules import rules_of_line
@@ -12,6 +12,8 @@ from gateway.common.base.line_marks import mark_for
 from gateway.common.base.source_tags import CACHED_CHARS_MAX, CACHED_TOPICS_MAX, breadth_of, is_of_source
 from gateway.common.base.value_options import DEFAULTS, combined
 from gateway.common.util.filter_index import FilterIndex
+
+FORMER_FIELDS_MAX: Final = 4  # of one topic
 
 _Index = FilterIndex[tuple[int, str]]  # each filter with its rank, the narrowest first
 
@@ -23,6 +25,13 @@ class Filters(NamedTuple):
     with_tags: list[str]
 
 
+class Answered(NamedTuple):
+    """A topic whose ``device_field`` was applied to the past."""
+
+    offset: int  # the rows of the messages before it may have had other names
+    fields: list[str]  # each ``device_field`` by which they may have been written
+
+
 @final
 class Book:
     """A source is known by its topic filter, so its name may change. Call ``tidy`` after adding a timeline."""
@@ -31,6 +40,7 @@ class Book:
         self.own = Timeline()  # the destination's own reading options
         self.options: dict[str, Timeline] = {}  # those of the sources
         self.tags: dict[str, Timeline] = {}  # their tables and series
+        self.answered: dict[str, Answered] = {}  # by topics that have ``options``
         self.forgotten_until = 0  # UTC ms before which the revisions may be missing
         self.removed_at = 0  # UTC ms since which the settings lack the destination
         self._filters: dict[str, Filters] = {}  # by topic
@@ -79,6 +89,15 @@ class Book:
                 return Rules(options, texts.tag_set(filter, digest).for_topic(topic))
         return Rules(options, None)
 
+    def backdate_device_field(self, topic: str, offset: int, texts: Texts) -> None:
+        """Read all of a topic's messages by today's ``device_field``. Each keeps its other options and its tags."""
+        timeline = self.options[topic]
+        earlier = self.answered[topic].fields if topic in self.answered else []
+        used = [texts.options(step.digest).device_field for step in timeline.by_offset]
+        latest_first = list(dict.fromkeys(["", *reversed(used), *earlier]))
+        self.answered[topic] = Answered(offset, latest_first[:FORMER_FIELDS_MAX])
+        timeline.replace_each(lambda digest: texts.add_options(texts.options(digest)._replace(device_field=used[-1])))
+
     def forget_oldest(self) -> None:
         """The book must have some change."""
         oldest = min((timeline for timeline in self.timelines() if timeline.changes), key=Timeline.first_change_utc)
@@ -94,6 +113,7 @@ class Book:
     def tidy(self) -> None:
         """Remove the timelines that have nothing to say."""
         self.options = {filter: timeline for filter, timeline in self.options.items() if timeline.digests()}
+        self.answered = {topic: answered for topic, answered in self.answered.items() if topic in self.options}
         self.tags = {filter: timeline for filter, timeline in self.tags.items() if timeline.digests()}
         self._filters, self._indexes = {}, None
 
@@ -105,6 +125,7 @@ class Book:
             "own": self.own.packed(),
             "options": {filter: timeline.packed() for filter, timeline in self.options.items()},
             "tags": {filter: timeline.packed() for filter, timeline in self.tags.items()},
+            "answered": self.answered,
             "forgotten_until": self.forgotten_until,
             "removed_at": self.removed_at,
         }
@@ -117,6 +138,7 @@ def unpack_book(packed: bytes) -> Book:
     book.own = unpack_timeline(content["own"])
     book.options = {filter: unpack_timeline(steps) for filter, steps in content["options"].items()}
     book.tags = {filter: unpack_timeline(steps) for filter, steps in content["tags"].items()}
+    book.answered = {topic: Answered(*answered) for topic, answered in content.get("answered", {}).items()}
     book.forgotten_until, book.removed_at = int(content["forgotten_until"]), int(content["removed_at"])
     return book
 

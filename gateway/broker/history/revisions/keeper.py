@@ -28,6 +28,7 @@ class RevisionKeeper:
         if self.revisions.damaged:
             log.warning("the record of earlier reading options and tags is damaged: today's apply to all messages")
         port.past.look_up = self.revisions.look_up
+        port.past.former_device_fields = self.revisions.former_device_fields
         self._publish()
 
     def configure(self, settings: Settings) -> None:
@@ -57,6 +58,12 @@ class RevisionKeeper:
             if correction.timeline.assign(correction.digest, since, until):
                 self._is_corrected = True
                 past.end_offset, past.end_utc = max(past.end_offset, until.offset), max(past.end_utc, until.utc)
+
+    def backdate_device_field(self, receiver: str, topic: str) -> None:
+        """Correct the whole past of a source that has just this topic. Call ``save`` later."""
+        offset = self._port.present(self._now()).offset
+        self.revisions.books[receiver].backdate_device_field(topic, offset, self.revisions.texts)
+        self._is_corrected = True
 
     def _corrections_for(
         self, receiver: str, topic: str, reread: tuple[str, ...], periods: Sequence[CountPeriod]

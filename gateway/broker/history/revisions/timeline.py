@@ -1,6 +1,7 @@
 """What one setting was at each log offset, and at each time."""
 
 from bisect import bisect_right
+from collections.abc import Callable
 from operator import attrgetter
 from typing import Final, NamedTuple, final
 
@@ -55,6 +56,12 @@ class Timeline:
         self.by_offset, self.by_time = by_offset, by_time
         return has_changed
 
+    def replace_each(self, replacement: Callable[[str], str]) -> None:
+        """Give each revision another digest."""
+        self.by_offset, self.by_time = (
+            _merged([TimelineStep(step.start, replacement(step.digest)) for step in steps]) for steps in self.packed()
+        )
+
     def end_at(self, offset: int) -> None:
         """Move the changes beyond an offset back to it."""
         self.by_offset = _assigned(self.by_offset, self.latest, offset, None)
@@ -91,7 +98,11 @@ def _assigned(steps: list[TimelineStep], digest: str, first: int, end: int | Non
     pieces = [*(step for step in steps if step.start < first), TimelineStep(first, digest)]
     if end is not None:
         pieces += [TimelineStep(end, _digest_at(steps, end)), *(step for step in steps if step.start > end)]
-    return [step for at, step in enumerate(pieces) if at == 0 or step.digest != pieces[at - 1].digest]
+    return _merged(pieces)
+
+
+def _merged(steps: list[TimelineStep]) -> list[TimelineStep]:
+    return [step for at, step in enumerate(steps) if at == 0 or step.digest != steps[at - 1].digest]
 
 
 def _without_first(steps: list[TimelineStep]) -> list[TimelineStep]:

@@ -31,12 +31,6 @@ def question_about(result: Result, packed_hints: bytes) -> Question | None:
             "are the device's times meant to differ from the present, as in a forecast?",
             "`--time-field FIELD` if they are; or `--arrival-time` if its clock is wrong",
         )
-    if hints.unsure_label:
-        field = hints.unsure_label[:_NAME_CHARS_MAX]
-        return Question(
-            f"does the field {field} tell several devices apart?",
-            f"`--device-field {field}` if it does; or `--device-field none`",
-        )
     for value in result.values:
         if value.quality == UNCERTAIN and value.remark in (MARKER_REMARK, IMPOSSIBLE_REMARK):
             return Question(

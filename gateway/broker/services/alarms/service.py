@@ -99,8 +99,11 @@ class Alarms(Service):
         )
         context.retired_topics = lambda: RetiredTopics(self._added.known.values() if self._added else [])
         context.machine_records = lambda: self._added.records() if self._added else Records(self._settings.machines, {})
-        samples, bridge = turn.router.port(ConversionPort).value_samples, turn.router.port(BridgePort)
-        self._values = ValueWatch(samples, bridge, settings, active, turn.now(), marks, changes, self._machines)
+        conversion, bridge = turn.router.port(ConversionPort), turn.router.port(BridgePort)
+        samples, watch = conversion.value_samples, conversion.watch
+        self._values = ValueWatch(
+            samples, bridge, settings, active, turn.now(), marks, changes, self._machines, lambda: watch.questions
+        )
         self._saved_at = self._started_at = turn.now()
         self._survey, self._survey_due = Survey(active, turn.now()), asyncio.Event()
         if context.recorder is not None:
@@ -199,6 +202,12 @@ class Alarms(Service):
             return source_commands.answer(name, request, self.context, self._added, self._problems)
         if name == commands.health:
             return asyncio.create_task(self._health())
+        if name == commands.device_question:
+            question = self._values.open_question(topic := str(request.get("topic", "")))
+            if question is not None and request.get("keep_split"):
+                self._values.keep_split(topic)
+                self._changed.set()
+            return None if question is None else question.field
         if name == commands.alarms:
             return self.status()
         if name == commands.surveyed:

@@ -22,6 +22,10 @@ def of_number(topic_mark: int, name: str) -> int:
     return zlib.crc32(name.encode(errors="replace"), topic_mark)
 
 
+def of_kept_split(topic: str) -> int:
+    return of_number(of_topic(topic), "\0split")
+
+
 def encode(marks: Iterable[int]) -> str:
     """The most important marks come first, since those beyond the limit are left out."""
     saved = list(islice(marks, SAVED_MAX))

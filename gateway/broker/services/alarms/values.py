@@ -26,6 +26,7 @@ from gateway.common.util.units import span
 from gateway.values.model import GOOD, STEP_WORK, Result
 from gateway.values.reader import Reading
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Failure, Sample, Samples
+from gateway.values.watch.memory import DeviceQuestion
 
 IN_A_ROW: Final = 3  # fewer odd messages are no change of the device
 LOST_MS: Final = 900_000  # for which a single unreadable message is a problem
@@ -101,7 +102,7 @@ class ValueWatch:
 
     ``advance`` reads the samples in rounds, and keeps each topic's findings in a ``_Topic``: a payload that is
     unreadable, a number that has become text, a doubt that lasts, and a device clock that is wrong or has stopped.
-    ``found`` reports them.
+    ``found`` reports them, and the open ``questions`` about a topic's devices.
     A "mark" is a checksum that remembers across a restart that a topic had values, or that a name had a number.
     """
 
@@ -115,8 +116,10 @@ class ValueWatch:
         marks: Iterable[int] = (),
         changes: Iterable[tuple[int, int]] = (),
         machines: Callable[[], Machines] = lambda: Machines((), {}),
+        questions: Callable[[], Mapping[str, DeviceQuestion]] = dict,
     ) -> None:
         self._samples, self._bridge, self._now, self._machines = samples, bridge, now, machines
+        self._questions = questions
         self.configure(settings)
         self._topics: dict[str, _Topic] = {}
         self._inherited = [found for found in active.values() if found.problem in PROBLEMS and "topic" in found.fields]
@@ -156,13 +159,29 @@ class ValueWatch:
             self._inherited = []
         single, siblings = self._cases(now)
         by_problem: dict[Problem, dict[str, Found]] = {}
-        for found in chain(single, self._with_siblings_as_one(siblings, now), self._inherited):
+        for found in chain(single, self._with_siblings_as_one(siblings, now), self._inherited, self._asked()):
             by_subject = by_problem.setdefault(found.problem, {})
             if len(by_subject) < ALARMS_MAX:
                 by_subject.setdefault(found.subject, found)
         reported = [found for by_subject in by_problem.values() for found in by_subject.values()]
         self._reported = {found.key for found in reported}
         return reported
+
+    def _asked(self) -> Iterator[Found]:
+        for topic in islice(filter(self.open_question, self._questions()), ALARMS_MAX):
+            field = self._questions()[topic].field[:NAME_CHARS_MAX]
+            fields = {"told_by": f"the field {field}" if field else "the login", "whole_topic": topic}
+            fields["command"] = f"forebay source devices {argument(topic)}"
+            yield self._found(catalogue.DEVICES_IN_DOUBT, topic, fields)
+
+    def open_question(self, topic: str) -> DeviceQuestion | None:
+        is_answered = bool(self._source_options.for_topic(topic).device_field)
+        is_kept = value_marks.of_kept_split(topic) in self._earlier_marks
+        return None if is_answered or is_kept else self._questions().get(topic)
+
+    def keep_split(self, topic: str) -> None:
+        """No option can say that the logins on a topic are several devices, so a mark does."""
+        self._earlier_marks.add(value_marks.of_kept_split(topic))
 
     def _cases(self, now: int) -> tuple[list[Found], _Siblings]:
         """Return the cases that keep their subject, and those that may share an alarm."""

@@ -117,6 +117,8 @@ class ResendJob:
         """Continue from what ``save`` has stored."""
         self.state.update(state)
         self._position, self._end = position, end
+        if "answered_topic" in state:  # its ties are counted from message to message, and that count is lost
+            self._position = 0
         for period in self.state["not_stored"]:
             self._damage.add_hole(period["from"], period["to"], UNREADABLE)
 
@@ -330,6 +332,8 @@ class ResendJob:
             if is_command(message.topic):
                 state["commands"] += 1
                 return
+            if "answered_topic" in state:
+                await self._await_original(target, stored)
             if self._is_pending(target, stored, was_addressed=addressed_id != 0):
                 state["pending"] += 1
                 self._reread(target, stored, name, will_be_sent=port.is_unsent(target, message))
@@ -351,6 +355,15 @@ class ResendJob:
                     self._date_if_foreign(copy, message, addressed_id)
                     self._mark_if_foreign(copy, target)
                     await self._queue(queue, stored, copy, becomes_gap=unnamed and gets_values)
+
+    async def _await_original(self, target: Target, stored: StoredMessage) -> None:
+        """An output may be about to write it under its former names, which only a later copy deletes."""
+
+        def obstacle() -> str:
+            is_pending = self._port.is_pending(target, stored.message, stored.queued)
+            return "the destination does not take the messages" if is_pending else ""
+
+        await self._waits.until_clear(obstacle, DESTINATION_MS)
 
     def _lies_between_periods(self, arrived: int) -> bool:
         """Before its own period, a repair takes only the current values with which the database began."""

@@ -69,6 +69,18 @@ VALUES_UNCERTAIN: Final = _of_values(
     machine_fault=Fault("has values that stay uncertain", "have values that stay uncertain"),
     guide="connect/check-values.md",
 )
+DEVICES_IN_DOUBT: Final = VALUES_UNCERTAIN.variant(
+    name="devices_in_doubt",
+    message="{subject} needs an answer: does {told_by} tell several devices apart on {topic}?",
+    step="compare the rows of both answers, and give one: `{command}`",
+    general_step="compare the rows of both answers, and give one: `forebay source devices TOPIC`",
+    ends="when you answer, or when the messages settle it",
+    begins="a topic may have [several devices](../connect/check-values.md#one-device-or-several)",
+    link=Link(
+        "Answer", "/sources/devices?topic={whole_topic}", "Compare the rows of both answers, and give one.", True
+    ),
+    machine_fault=Fault("may be one device or several", "may each be one device or several"),
+)
 TABLE_COVERS_OTHER: Final = surveyed(
     name="table_covers_other",
     message="the tags of {subject} also apply to {other}, which sends on {topic}",

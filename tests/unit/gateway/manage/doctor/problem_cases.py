@@ -16,6 +16,7 @@ from gateway.common.problems.problem import OFFLINE_AFTER, filled, parameters
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.status.diagnostics import Route, Session
+from gateway.values.watch.memory import DeviceQuestion
 from tests.support.appliance.pair_status import pair_status
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -165,6 +166,12 @@ def values_uncertain(plant):
     for _ in range(31):
         plant.step(0)
     return mend
+
+
+def devices_in_doubt(plant):
+    questions = plant.b.router.port(ConversionPort).watch.questions
+    questions["line/oven"] = DeviceQuestion("id", is_split=False)
+    return questions.clear
 
 
 def of_table(problem, **fields):
