@@ -142,6 +142,8 @@ def test_a_delayed_and_a_kept_message_get_their_prefix_on_a_topic_that_is_split_
     topic = "plant/hall/oven/t"
     plant.run("user add scada --generate --role admin")
     oven, scada = plant.gateway.wire("oven"), plant.gateway.wire("scada")
+    send(oven, topic, temp=180)
+    plant.run(f"source assign scada --to both --topic {topic}")
     for _ in range(4):
         send(oven, topic, temp=180)
         send(scada, topic, temp=20)

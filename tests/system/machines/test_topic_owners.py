@@ -5,11 +5,14 @@ import time
 
 import pytest
 
+from gateway.broker.services.machine_watch.topic_owners import TopicOwners
 from gateway.common.auth.policy import Access
 from gateway.common.base.acl import sender_rule
+from gateway.common.util.times import utc_ms
 from gateway.connectors.outputs.database import Source
 from tests.support.aged import life
 from tests.support.aged.table_rig import Plant, Table
+from tests.support.sparkplug import spb_bytes as spb
 from tests.system.machines.steps import add, reasons, send, values
 
 SAW = "plant/data/saw"
@@ -183,6 +186,32 @@ def test_the_topic_of_a_removed_machine_is_free(plant, removal):
     run(plant, 6, drill=SAW)
     assert rows(plant, SAW)[-1] == ("temp", 5, "good")
     assert not second_senders(plant) and stored_machine(plant, SAW)[0] == "drill"
+
+
+def test_a_birth_under_another_login_does_not_take_a_node(plant):
+    add(plant, "saw", "drill")
+    for login in ("saw", "drill"):
+        wire = plant.gateway.wire(login)
+        wire.publish("spBv1.0/plant/NBIRTH/saw", spb.nbirth(0, 0, utc_ms(), spb.metric("Level", 1)))
+        wire.disconnect()
+        time.sleep(6)
+    assert second_senders(plant) == ["drill publishes on the topics of saw (plant/saw)"]
+    assert listed(plant)["drill"] == []
+
+
+def test_topics_that_an_earlier_release_has_learnt_get_their_owners_at_the_start(plant, monkeypatch):
+    """That release stores no owners. Its stray sender has long been gone, and the two others share their topic."""
+    add(plant, "saw", "drill", "left", "right")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(TopicOwners, "settle", lambda *_: None)
+        run(plant, saw=FIRST, left="plant/data/both", right="plant/data/both")
+        send(plant, "drill", FIRST, temp=99)
+        plant.gateway.machine.skip(100_000)
+        run(plant, 1, saw=FIRST)
+    plant.restart()
+    assert stored_machine(plant, FIRST)[0] == "saw" and listed(plant)["drill"] == []
+    run(plant, 1, drill=FIRST, left="plant/data/both", right="plant/data/both")
+    assert second_senders(plant) == [f"drill publishes on the topics of saw ({FIRST})"]
 
 
 def run_plugs(plant):

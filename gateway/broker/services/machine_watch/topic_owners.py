@@ -6,6 +6,7 @@ messages of other senders count for the owner, and their logins are noted as the
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import cache
 from typing import Final, final
 
@@ -153,7 +154,7 @@ class TopicOwners:
     def move(self, login: str, name: str, now: int) -> None:
         """Give a topic to a login, whoever has it."""
         topic = next((other for _key, other in self._others(login, name)), None) or KnownTopic(now, now)
-        topic.client, topic.visitors = UNKNOWN_CLIENT, {}
+        topic = replace(topic, client=UNKNOWN_CLIENT, visitors={})
         source_in_use(self._known, login).topics.setdefault(name, topic)
         self._give(login, name, is_kept=lambda _other: False)
 
