@@ -270,7 +270,8 @@ def test_a_dated_mark_is_looked_for_near_the_last_one_and_then_anywhere(scripted
     database, sent = scripted(
         found(), found(receipt=7), found(number=1, log_offset=2, complete_until=3), api=3, token="t0k"
     )
-    assert database.inspect("w", Mark(0, 0, 5 * PERIOD_NS // 10**6), {9, 7}) == Found(Mark(1, 2, 3), {7})
+    found = database.inspect("w", Mark(0, 0, 5 * PERIOD_NS // 10**6), {9, 7})
+    assert found == Found(Mark(1, 2, 3), {7}, no_delete_reason="this server cannot delete points")
     recent = f" AND time > {3 * PERIOD_NS}"
     assert [query.rpartition("'")[2] for query in sent] == [recent, f"{recent} AND receipt >= 7", ""]
 
