@@ -34,7 +34,8 @@ def apply_hints(result: Result, hints: Hints, arrived: int, options: Options) ->
         _keep_codes(result.values, set(hints.hex_codes))
     if hints.words and options.no_value != NONE:
         _mark_words(result.values, set(hints.words))
-    if hints.ended:
+    is_renamed = options.device_field != "" and (hints.apart_by != "" or hints.login != "")  # so nothing has ended
+    if hints.ended and not is_renamed:
         _end_series(result, hints.ended, arrived)
     if hints.waited and arrived:
         _backdate(result.values, arrived, hints.waited)

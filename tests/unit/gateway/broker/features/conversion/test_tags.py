@@ -61,6 +61,13 @@ def test_only_numbers_are_scaled_and_an_unlisted_value_passes():
     ]
 
 
+@pytest.mark.parametrize(("field", "label"), [("id", {"id": "a"}), ("meta/id", {"meta": {"id": "a"}})])
+def test_a_row_still_applies_after_the_answer_that_there_are_several_devices(field, label):
+    stamp = with_values(NO_STAMP, DEFAULTS._replace(device_field=field))
+    last = delivered([label | {"ai1": 350}] * 40, stamp=stamp)[-1]
+    assert [(one["name"], one["value"]) for one in json.loads(last)["metrics"]][-1] == ("a/Pressure", 2.5)
+
+
 def test_json_receiver_gets_the_tags_and_a_message_without_values_is_still_sent():
     found = delivered([{"rssi": 1, "ai1": 350}, {"rssi": 1}], stamp=with_values(NO_STAMP, DEFAULTS))
     metrics = [[(one["name"], one["value"], one["unit"]) for one in json.loads(text)["metrics"]] for text in found]

@@ -1,5 +1,7 @@
 """The health asks about a topic's devices until it has an answer."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from gateway.broker.services.alarms import value_marks
@@ -10,7 +12,10 @@ from gateway.common.settings.table import Settings
 from gateway.values.reader import read
 from gateway.values.samples import Samples
 from gateway.values.watch.memory import DeviceQuestion
-from tests.unit.gateway.broker.services.alarms.test_values import NO_NODES
+
+NO_NODES = SimpleNamespace(
+    nodes=list, state_port=SimpleNamespace(waits_for_clock=lambda: False, utc_ms=lambda now: now)
+)
 
 
 def watch_of(questions, marks=()):
@@ -35,7 +40,6 @@ def test_logins_that_are_several_devices_are_not_asked_about_again_after_a_resta
     assert [found.subject for found in restarted.found(0)] == ["hall/saws"]
 
 
-@pytest.mark.xfail(reason="apply_hints still applies the ends of a split under a device field", strict=True)
 @pytest.mark.parametrize(("device_field", "names"), [("none", ["id", "t"]), ("id", ["b/t"])])
 def test_an_answer_takes_back_the_ends_of_a_split(device_field, names):
     options = DEFAULTS._replace(device_field=device_field, hints=b'{"by":"id","ended":["id","t","boot"]}')
