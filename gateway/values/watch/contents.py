@@ -27,11 +27,12 @@ _PART_CODE: Final = re.compile(r"(?=(?:\D*\d){5})[\w./-]+")  # a scanner reads t
 
 def follow_contents(memory: Memory, view: View, hints: Hints, login: str, arrived: int) -> None:
     added = 0
+    memory.knows_all_series = True
     for value in view.notable:
         series = memory.series.get(value.name)
         if series is None and value.value is not None:
-            view.has_new_series = added == _ADDED_MAX
-            series = None if view.has_new_series else memory.add_series(value.name)
+            memory.knows_all_series = added < _ADDED_MAX
+            series = memory.add_series(value.name) if memory.knows_all_series else None
             if series is not None:
                 series.holds = NUMBERS if _has_number(value) else TEXTS
                 series.address_at = len(value.name) - len(value.address())
@@ -41,8 +42,8 @@ def follow_contents(memory: Memory, view: View, hints: Hints, login: str, arrive
             continue
         if not series.login:
             series.login = login
-        if value.element_at:
-            series.element_at = value.element_at
+        if value.element_at and not series.element_at:
+            series.element_at, memory.is_unsaved = value.element_at, True
         if series.traits.may_hold_codes:
             _see_rating(memory, value, hints)
         elif _has_number(value) or value.is_code_of_digits():

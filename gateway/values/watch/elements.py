@@ -1,8 +1,12 @@
 """End the series of an element that has vanished from its list, such as an alarm that was cleared."""
 
+from typing import Final
+
 from gateway.values.watch.contents import NAMES_MAX
 from gateway.values.watch.memory import Memory
 from gateway.values.watch.view import View
+
+_ENDED_MAX: Final = 64  # series that are kept, so that the memory is not saved whenever an element returns
 
 
 def vanished_elements(memory: Memory, view: View) -> list[str]:
@@ -10,18 +14,20 @@ def vanished_elements(memory: Memory, view: View) -> list[str]:
     shape = hash((view.shape(), *view.outline.lists))
     if shape == memory.listed_shape:
         return []
-    present = _with_folders(view.names())
-    lists = tuple(view.outline.lists)
+    present, lists = _with_folders(view.names()), tuple(view.outline.lists)
+    ended: list[str] = []
     vanished: list[str] = []
     for name, series in memory.series.items():
         if series.element_at and name.startswith(lists):
-            is_gone = name[: series.element_at] not in present
-            if is_gone and not series.is_ended:
-                if len(vanished) == NAMES_MAX:
-                    return vanished
+            if name in present:
+                series.is_ended = False
+            elif series.is_ended:
+                ended.append(name)
+            elif name[: series.element_at] not in present and len(vanished) < NAMES_MAX:
+                series.is_ended = True
                 vanished.append(name)
-            series.is_ended = is_gone or (series.is_ended and name not in present)
-    memory.listed_shape = shape
+    memory.forget_series(ended[:-_ENDED_MAX])
+    memory.listed_shape = shape if len(vanished) < NAMES_MAX else 0
     return vanished
 
 

@@ -11,11 +11,10 @@ from gateway.values.roles import words_of
 from gateway.values.watch.arrival import Arrival
 from gateway.values.watch.label_names import EQUIPMENT, HUB, PART, SERIAL, is_about_reception
 from gateway.values.watch.labels import Change, Labels, readings_in
-from gateway.values.watch.memory import NO_ROOM, Memory
+from gateway.values.watch.memory import LABELS_MAX, NO_ROOM, Memory
 from gateway.values.watch.vague_labels import VagueLabel
 from gateway.values.watch.view import View
 
-_LABELS_MAX: Final = 256  # of one topic
 _VERDICTS: Final = frozenset("result verdict judgement judgment pass passed".split())
 _STATE: Final = re.compile(r"(?i)on|off|true|false|open|closed|up|down|run(?:ning)?|stop(?:ped)?|idle|n?ok|yes|no")
 
@@ -47,7 +46,7 @@ def follow_guesses(memory: Memory, view: View, labels: Labels, arrival: Arrival,
 
 
 def _label_of(memory: Memory, view: View, change: Change) -> VagueLabel | None:
-    if change.name not in memory.labels and len(memory.labels) < _LABELS_MAX and memory.room != NO_ROOM:
+    if change.name not in memory.labels and len(memory.labels) < LABELS_MAX and memory.room != NO_ROOM:
         is_passing = _is_tested_part(view, change) or UUID.fullmatch(change.content) is not None
         memory.labels[change.name] = VagueLabel(change.content, change.kind >= SERIAL and not is_passing)
     return memory.labels.get(change.name)

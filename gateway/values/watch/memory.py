@@ -1,6 +1,6 @@
 """What the watch remembers of one topic. ``stored`` says which parts outlive a restart."""
 
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 from mypy_extensions import i64, mypyc_attr
 
@@ -15,6 +15,7 @@ from gateway.values.watch.turns import Identifier, Turns
 from gateway.values.watch.vague_labels import VagueLabel
 
 SERIES_MAX: Final = 4096  # of one topic
+LABELS_MAX: Final = 256  # that are vague
 NAME_CHARS_MAX: Final = 256  # a longer name is not followed
 ERROR_ENDING: Final = "_error"  # of a field that may come in place of its reading
 
@@ -109,13 +110,6 @@ class Run:
         self.still_repeats: bool = False  # a regular number has come unchanged while the others were missing
 
 
-class DeviceQuestion(NamedTuple):
-    """Do several devices send on a topic?"""
-
-    field: str  # the ``device_field`` that says so; "" for logins
-    is_split: bool  # an earlier release has guessed so, and has given prefixes
-
-
 @final
 class Memory:
     def __init__(self, topic: str) -> None:
@@ -130,6 +124,7 @@ class Memory:
         self.packed: bytes = b""
         # contents.py
         self.series: dict[str, Series] = {}
+        self.knows_all_series: bool = True  # of the last message
         self.codes: dict[str, bool] = {}  # by a rating's key: it has shown a good OPC DA code, and no other number
         self.words_since: dict[str, int] = {}  # the series of numbers whose last value was a word
         self.has_hex_codes: bool = False
@@ -145,7 +140,7 @@ class Memory:
         self.identifiers: dict[str, Identifier] = {}  # by name
         self.logins: Identifier | None = None
         self.labels: dict[str, VagueLabel] = {}  # all others
-        self.question: DeviceQuestion | None = None
+        self.question: str | None = None  # see ``Watch.questions``
         self.is_split_judged: bool = False
         self._label_bytes: int = 0
         # elements.py
@@ -176,7 +171,8 @@ class Memory:
             self._label_bytes += _LABEL_BYTES + _SIGHTING_BYTES * (len(label.sightings) - 1)
             if label.is_likely and (label.is_telling, label.devices()) > finest:
                 finest = (label.is_telling, label.devices())
-                self.question = DeviceQuestion(name.rpartition("/")[2] if object_of(name) else name, is_split=False)
+                key = name.rpartition("/")[2]  # it applies in each object that has it
+                self.question = key if object_of(name) and key not in self.series else name
 
     def add_series(self, name: str) -> Series | None:
         """Return None if there is no room for it."""
@@ -188,6 +184,19 @@ class Memory:
         series = self.series[name] = Series(traits)
         self._name_chars += len(name)
         return series
+
+    def forget_series(self, names: list[str]) -> None:
+        for name in names:
+            del self.series[name]
+            self._name_chars -= len(name)
+        if names:
+            self.edition, self.is_unsaved = object(), True
+
+    def rejoin(self) -> None:
+        """Forget a split, once the user has said that there is one device."""
+        self.apart_by, self.is_apart_by_login, self.has_plain_series = "", False, True
+        self.forget_series(list(self.series))
+        self.is_unsaved = True
 
     def size(self) -> int:
         """Estimate its bytes of RAM."""

@@ -14,7 +14,7 @@ from gateway.values.watch.contents import NAMES_MAX
 from gateway.values.watch.guesses import follow_guesses
 from gateway.values.watch.label_names import EQUIPMENT, HUB, kind_of
 from gateway.values.watch.labels import Change, Labels, readings_in
-from gateway.values.watch.memory import NO_ROOM, DeviceQuestion, Memory
+from gateway.values.watch.memory import NO_ROOM, Memory
 from gateway.values.watch.turns import Identifier
 from gateway.values.watch.vague_labels import VagueLabel
 from gateway.values.watch.view import View
@@ -51,15 +51,17 @@ def follow_senders(memory: Memory, view: View, arrival: Arrival, login: str, hin
 
 
 def _identifier_of(memory: Memory, change: Change, is_same_equipment: bool) -> Identifier | None:
-    """A field that names parts of one device, or things that pass, becomes a vague label."""
-    if change.kind < HUB or change.name in memory.labels:
-        return None
+    """A field that names parts of one device, or things that pass, becomes a vague label.
+
+    So does a field that only an earlier release has taken for an identifier.
+    """
     identifier = memory.identifiers.get(change.name)
     if identifier is None:
-        if len(memory.identifiers) < _IDENTIFIERS_MAX and memory.room != NO_ROOM:
+        has_room = len(memory.identifiers) < _IDENTIFIERS_MAX and memory.room != NO_ROOM
+        if change.kind >= HUB and change.name not in memory.labels and has_room:
             identifier = memory.identifiers[change.name] = Identifier(change.content)
             memory.is_unsaved = True
-    elif identifier.is_spent() or (is_same_equipment and change.content != identifier.owner):
+    elif change.kind < HUB or identifier.is_spent() or (is_same_equipment and change.content != identifier.owner):
         del memory.identifiers[change.name]
         label = memory.labels[change.name] = VagueLabel(identifier.owner, not identifier.is_spent())
         label.see(identifier.owner, memory.heard)
@@ -73,7 +75,7 @@ def _follow_identifier(memory: Memory, view: View, label: Identifier, change: Ch
     is_device = field in view.outline.devices
     beside = [value for value in change.beside(view) if not (is_device and is_named_by(value, field))]
     readings = readings_in(beside)
-    has_new_series = len(readings) > 0 and memory.series.keys().isdisjoint(readings)
+    has_new_series = len(readings) > 0 and memory.knows_all_series and memory.series.keys().isdisjoint(readings)
     if beside and not label.takes_as_guest(change.content, has_new_series):
         label.follow(change.content, now, memory.room != NO_ROOM)
         if label.has_prefix:
@@ -111,13 +113,13 @@ def _end_passing_names(label: Identifier, values: list[Value], hints: Hints) -> 
         hints.ended = [f"{prefix_of(label.owner)}/{value.name}" for value in values[:NAMES_MAX]]
 
 
-def question_about_split(memory: Memory, view: View) -> DeviceQuestion | None:
+def question_about_split(memory: Memory, view: View) -> str | None:
     """An earlier release has also split topics by fields that name no equipment. ``view`` has the prefixes."""
     labels = labels_in(view.values(), memory.apart_by)
     field = next(iter(labels.values()), None)
     if field is None or labels_in(view.outline.devices, memory.apart_by) or kind_of(field.address(), True) >= HUB:
         return None
-    return DeviceQuestion(labels[0].address() if 0 in labels else memory.apart_by.rpartition("/")[2], is_split=True)
+    return labels[0].address() if 0 in labels else memory.apart_by.rpartition("/")[2]
 
 
 def end_plain_series(memory: Memory, view: View, hints: Hints) -> None:

@@ -56,13 +56,16 @@ class VagueLabel(Turns):
 
     def doubts(self, content: str) -> bool:
         """The owner's readings stay good, so a series has good readings of one device."""
-        return content != self.owner and (self.is_likely or (self.is_telling and self.evidence > 0))
+        return content != self.owner and self._casts_doubt()
+
+    def _casts_doubt(self) -> bool:
+        return self.is_likely or (self.is_telling and self.evidence > 0)
 
     def devices(self) -> int:
         return sum([sighting.has_returned for sighting in self.sightings.values()])
 
     def is_worth_saving(self) -> bool:
-        return self.is_telling or self.evidence > 0
+        return self.is_telling or self.is_likely
 
     def needs_no_weighing(self, content: str, arrived: int) -> bool:
         """Without evidence, that holds for a content that goes on, and for one that there is no room for."""
@@ -99,7 +102,7 @@ class VagueLabel(Turns):
         own, other = self.sightings.pop(content, None), self.sightings.get(self.content)
         sighting = self.sightings[content] = Sighting(now, arrived)
         sighting.has_returned = own is not None and self.messages > 0
-        self.is_unsaved = self.is_unsaved or (own is None and self.evidence > 0)
+        self.is_unsaved = self.is_unsaved or (own is None and self._casts_doubt())
         if other is None or self.messages == 0:
             return
         other.readings, other.messages = before or other.readings, self.messages
@@ -125,10 +128,10 @@ class VagueLabel(Turns):
         self.add_evidence(max(_LIKELY - self.evidence, 0))
 
     def add_evidence(self, weight: int) -> None:
-        was_likely, had_evidence = self.is_likely, self.evidence > 0
+        was_likely, has_cast_doubt = self.is_likely, self._casts_doubt()
         self.evidence = min(max(self.evidence + weight, 0), _EVIDENCE_MAX)
         self.is_likely = self.evidence >= _LIKELY or (was_likely and self.evidence > 0)
-        self.is_unsaved = self.is_unsaved or self.is_likely != was_likely or had_evidence != (self.evidence > 0)
+        self.is_unsaved = self.is_unsaved or self.is_likely != was_likely or has_cast_doubt != self._casts_doubt()
 
     def _weigh_newcomer(self, content: str, now: Readings, other: Sighting) -> None:
         """Before any content can return, only a jump of the readings tells of a second device."""
@@ -170,7 +173,8 @@ class VagueLabel(Turns):
         if has_counter or shares_no_series or (own.has_stayed and other.has_stayed):
             return False
         takes_turns = own.messages == 1 or other.messages == 1  # a state lasts
-        is_followed = any(count >= _RETURNS_IN_A_ROW for count in followers.values())
+        beyond_chance = _RETURNS_IN_A_ROW + len(now) // 4  # one of many readings soon follows by chance
+        is_followed = any(count >= beyond_chance for count in followers.values())
         return self.is_telling or (takes_turns and is_followed) or (self.is_likely and not own.readings)
 
 

@@ -25,7 +25,6 @@ class View:
         self.outline = reading.plan.outline if isinstance(reading, Match) else reading.result.outline
         self.is_readable: bool = True
         self.is_whole: bool = True  # ``notable`` has all values
-        self.has_new_series: bool = False  # the memory has left some for the next message
         self.newest_time: int = 0  # that the device has given a value, as it gave it
         self.first_name: str = ""
         if isinstance(reading, Match):
@@ -83,7 +82,7 @@ class View:
     def remember_plan(self, memory: Memory) -> None:
         """Call this once the memory has the message's series."""
         reading = self.reading
-        is_known = self.is_whole and not self.has_new_series
+        is_known = self.is_whole and memory.knows_all_series
         if is_known and isinstance(reading, Match) and reading.plan.watched_by is not memory.edition:
             reading.plan.watched_by = memory.edition
             reading.plan.watched_slots = [slot for slot in reading.plan.slots if _is_notable(slot, memory)]

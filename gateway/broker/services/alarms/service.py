@@ -207,7 +207,7 @@ class Alarms(Service):
             if question is not None and request.get("keep_split"):
                 self._values.keep_split(topic)
                 self._changed.set()
-            return None if question is None else question.field
+            return question
         if name == commands.alarms:
             return self.status()
         if name == commands.surveyed:

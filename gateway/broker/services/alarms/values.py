@@ -26,7 +26,6 @@ from gateway.common.util.units import span
 from gateway.values.model import GOOD, STEP_WORK, Result
 from gateway.values.reader import Reading
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Failure, Sample, Samples
-from gateway.values.watch.memory import DeviceQuestion
 
 IN_A_ROW: Final = 3  # fewer odd messages are no change of the device
 LOST_MS: Final = 900_000  # for which a single unreadable message is a problem
@@ -116,7 +115,7 @@ class ValueWatch:
         marks: Iterable[int] = (),
         changes: Iterable[tuple[int, int]] = (),
         machines: Callable[[], Machines] = lambda: Machines((), {}),
-        questions: Callable[[], Mapping[str, DeviceQuestion]] = dict,
+        questions: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
         self._samples, self._bridge, self._now, self._machines = samples, bridge, now, machines
         self._questions = questions
@@ -168,13 +167,14 @@ class ValueWatch:
         return reported
 
     def _asked(self) -> Iterator[Found]:
-        for topic in islice(filter(self.open_question, self._questions()), ALARMS_MAX):
-            field = self._questions()[topic].field[:NAME_CHARS_MAX]
+        asked = (topic for topic in self._questions() if self.open_question(topic) is not None)
+        for topic in islice(asked, ALARMS_MAX):
+            field = self._questions()[topic][:NAME_CHARS_MAX]
             fields = {"told_by": f"the field {field}" if field else "the login", "whole_topic": topic}
             fields["command"] = f"forebay source devices {argument(topic)}"
             yield self._found(catalogue.DEVICES_IN_DOUBT, topic, fields)
 
-    def open_question(self, topic: str) -> DeviceQuestion | None:
+    def open_question(self, topic: str) -> str | None:
         is_answered = bool(self._source_options.for_topic(topic).device_field)
         is_kept = value_marks.of_kept_split(topic) in self._earlier_marks
         return None if is_answered or is_kept else self._questions().get(topic)

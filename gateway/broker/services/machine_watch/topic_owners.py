@@ -5,7 +5,7 @@ device's login, or if the device has sent there alone for a minute. From then on
 messages of other senders count for the owner, and their logins are noted as the topic's visitors.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import cache
 from typing import Final, final
@@ -129,17 +129,15 @@ class TopicOwners:
                 return True
         return False
 
-    def _others(self, login: str, name: str) -> list[tuple[str, KnownTopic]]:
-        """Return the other sources in use that have a topic, each with its record of it."""
-        return [
-            (key, source.topics[name])
-            for key, source in self._known.items()
-            if name in source.topics and key not in (login, NO_LOGIN) and not source.retired
-        ]
+    def _others(self, login: str, name: str) -> Iterator[tuple[str, KnownTopic]]:
+        """Yield the other sources in use that have a topic, each with its record of it."""
+        for key, source in self._known.items():
+            if name in source.topics and key not in (login, NO_LOGIN) and not source.retired:
+                yield key, source.topics[name]
 
     def _give(self, login: str, name: str, is_kept: Callable[[KnownTopic], bool]) -> None:
         """Other sources lose the topic, except for those that keep it as their past."""
-        for key, other in self._others(login, name):
+        for key, other in list(self._others(login, name)):
             if is_kept(other) or self._port.is_declared_for(key, name):
                 other.standing, other.visitors = OPEN, {}
                 self._save(key)

@@ -16,7 +16,6 @@ from gateway.common.problems.problem import OFFLINE_AFTER, filled, parameters
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.status.diagnostics import Route, Session
-from gateway.values.watch.memory import DeviceQuestion
 from tests.support.appliance.pair_status import pair_status
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -170,7 +169,7 @@ def values_uncertain(plant):
 
 def devices_in_doubt(plant):
     questions = plant.b.router.port(ConversionPort).watch.questions
-    questions["line/oven"] = DeviceQuestion("id", is_split=False)
+    questions["line/oven"] = "id"
     return questions.clear
 
 

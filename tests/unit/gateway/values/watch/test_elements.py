@@ -92,3 +92,11 @@ def test_a_uuid_names_no_item(key):
 def test_a_uuid_that_is_called_the_id_of_a_tag_names_it():
     (row,) = Plant().send({"values": [{"propertyId": str(uuid.UUID(int=1)), "value": 5}]})
     assert row.name == str(uuid.UUID(int=1))
+
+
+def test_ever_new_alarms_do_not_fill_the_memory():
+    plant = Plant()
+    for n in range(600):
+        plant.send({"alarms": [{"id": f"A{n}"} | dict.fromkeys("efghjkm", 1)]})
+    plant.restart()
+    assert len(plant.send({"speed": 1, "alarms": []})) < 100 and present(plant) == {"speed": 1}

@@ -113,7 +113,7 @@ def test_second_device_shares_no_series(message, answer):
     for n in range(60):
         one = n % 2 if n >= 20 else 0
         if n == 40 and answer:
-            assert plant.watch.questions == {plant.topic: (answer, False)}
+            assert plant.watch.questions == {plant.topic: answer}
             plant.options = Options(device_field=answer)
         last = plant.send(lambda now: message(now, one, 1000.25 + 8000 * one + n))  # noqa: B023
     devices = [{reading > 5000 for reading in readings} for readings in plant.good().values() if is_main(readings)]

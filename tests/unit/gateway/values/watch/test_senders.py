@@ -230,9 +230,17 @@ def test_a_stranger_on_the_topic_of_a_machine_renames_and_ends_nothing(stranger)
     assert {(row.name, row.quality) for row in plant.marked()} <= {("kwh", 64), ("meter_id", 64)}
 
 
-def split_by(field, is_by_login=False):
+def split_by(field, is_by_login=False, labels=None):
     """Return a plant with the row that 0.10.0 stores after a split."""
-    row = {"heard": 1, "series": {}, "codes": {}, "by": field, "by_login": is_by_login, "plain": False, "labels": {}}
+    row = {
+        "heard": 1,
+        "series": {},
+        "codes": {},
+        "by": field,
+        "by_login": is_by_login,
+        "plain": False,
+        "labels": labels or {},
+    }
     row |= {"logins": None, "clocks": {}, "date_field": "", "no_date_field": False, "uptime": 0}
     plant = Plant()
     plant.stored["hints plant/data"] = json.dumps(row).encode()
@@ -253,8 +261,9 @@ def split_by(field, is_by_login=False):
 )
 def test_an_earlier_split_keeps_its_names_and_is_asked_about_if_it_was_a_guess(field, payload, asked):
     plant = split_by(field)
+    plant.send({"uptime": 5})
     assert plant.send(payload)[-1].name == "A/kwh"
-    assert plant.watch.questions == ({plant.topic: (asked, True)} if asked else {})
+    assert plant.watch.questions == ({plant.topic: asked} if asked else {})
     plant.options = Options(device_field="none")
     assert plant.send(payload)[-1].name == "kwh" and plant.watch.questions == {}
 
@@ -264,4 +273,25 @@ def test_an_earlier_split_by_logins_is_asked_about_on_the_topic_of_a_machine(mac
     plant = split_by("", is_by_login=True)
     plant.machine = machine
     assert plant.send({"kwh": 1}, login="saw")[0].name == "saw/kwh"
-    assert plant.watch.questions == ({plant.topic: ("", True)} if machine else {})
+    assert plant.watch.questions == ({plant.topic: ""} if machine else {})
+
+
+def test_a_rejoined_topic_ends_its_series_like_any_other():
+    plant = split_by("source")
+    plant.options = Options(device_field="none")
+    plant.send({"source": "A", "kwh": 1})
+    assert ("kwh", 0) in [(row.name, row.quality) for row in plant.send("offline", is_will=True)]
+
+
+def test_a_field_that_an_earlier_release_took_for_an_identifier_raises_a_question():
+    plant = split_by("", labels={"line_id": [2, "a", 1000, 0, 64, []]})
+    for n in range(12):
+        plant.send({"line_id": "ab"[n % 2], "temp": (COLD, HOT)[n % 2]})
+    assert plant.good("temp") == {"temp": [COLD] * 6} and plant.watch.questions == {plant.topic: "line_id"}
+
+
+def test_many_texts_hide_no_identifier():
+    plant, texts = Plant(), {f"text_{at}_a": "x" for at in range(330)}
+    for n in range(6):
+        plant.send(texts | {"meter_id": f"m{n % 2}", "kw": (COLD, HOT)[n % 2]})
+    assert_apart(plant)

@@ -48,9 +48,9 @@ def test_devices_share_no_good_series_until_the_answer_tells_them_apart(field, d
             plant.rows = []
         plant.send(payload(n % devices, reading_of(n % devices, n)))
     assert [len(found) for found in devices_by_series(plant.rows).values()] == [1]
-    assert plant.watch.questions == {plant.topic: (field if field != "unit" else "message/unit", False)}
+    assert plant.watch.questions == {plant.topic: field if field != "unit" else "message/unit"}
 
-    plant.options, plant.rows = Options(device_field=plant.watch.questions[plant.topic].field), []
+    plant.options, plant.rows = Options(device_field=plant.watch.questions[plant.topic]), []
     for n in range(6):
         plant.send(payload(n % devices, reading_of(n % devices, n)))
     assert [len(found) for found in devices_by_series(plant.rows).values()] == [1] * devices
@@ -95,7 +95,7 @@ def test_door_contacts_without_a_number_are_found():
     plant = Plant()
     for n in range(30):
         rows = plant.send({"unit": (1, 4, 9)[n // 2 % 3], "state": ("opened", "closed")[n % 2]}, 40)
-    assert rows[1].quality == 64 and plant.watch.questions == {plant.topic: ("unit", False)}
+    assert rows[1].quality == 64 and plant.watch.questions == {plant.topic: "unit"}
 
 
 ONE_DEVICE = {
@@ -150,7 +150,7 @@ def test_a_nested_field_doubts_only_its_own_object():
 def test_items_of_one_time_with_different_labels_share_no_good_series(key):
     plant = Plant()
     rows = plant.send(lambda now: [{"time": now, key: "in", "temp": 20}, {"time": now, key: "out", "temp": 20.5}])
-    assert {row.quality for row in rows} == {64} and plant.watch.questions == {plant.topic: (key, False)}
+    assert {row.quality for row in rows} == {64} and plant.watch.questions == {plant.topic: key}
 
 
 @pytest.mark.parametrize("successor", [lambda n: "b", lambda n: f"P{n:06}"], ids=["one device", "parts"])
@@ -162,3 +162,19 @@ def test_doubt_ends_once_the_contents_no_longer_return(successor):
     for n in range(20):
         rows = plant.send({"id": successor(n), "weight": 100}, 300)
     assert rows[1].quality == 192 and plant.watch.questions == {}
+
+
+def test_the_question_has_the_path_of_a_field_whose_key_the_message_has_too():
+    plant = Plant()
+    for n in range(12):
+        plant.send({"id": 1000 + n, "station": {"id": "ab"[n % 2], "temp": (20, 80)[n % 2]}})
+    assert plant.watch.questions == {plant.topic: "station/id"}
+
+
+def test_texts_that_change_at_random_cause_no_doubt_and_no_writes():
+    plant, dice, writes = Plant(), random.Random(3), 0
+    for _ in range(200):
+        plant.stored = {}
+        plant.send({f"{key}_text": dice.choice("xyz") for key in "abc"} | {f"v{at}": dice.random() for at in range(20)})
+        writes += len(plant.stored)
+    assert plant.marked() == [] and writes == 1

@@ -11,7 +11,6 @@ from gateway.common.settings.groups.source import SourceRules
 from gateway.common.settings.table import Settings
 from gateway.values.reader import read
 from gateway.values.samples import Samples
-from gateway.values.watch.memory import DeviceQuestion
 
 NO_NODES = SimpleNamespace(
     nodes=list, state_port=SimpleNamespace(waits_for_clock=lambda: False, utc_ms=lambda now: now)
@@ -23,7 +22,7 @@ def watch_of(questions, marks=()):
 
 
 def test_an_option_ends_the_question_before_the_next_message():
-    watch = watch_of({"hall/ovens": DeviceQuestion("id", is_split=False)})
+    watch = watch_of({"hall/ovens": "id"})
     (found,) = watch.found(0)
     assert "does the field id tell several devices apart" in found.text
     assert found.step.endswith("forebay source devices hall/ovens")
@@ -33,7 +32,7 @@ def test_an_option_ends_the_question_before_the_next_message():
 
 
 def test_logins_that_are_several_devices_are_not_asked_about_again_after_a_restart():
-    questions = dict.fromkeys(("hall/ovens", "hall/saws"), DeviceQuestion("", is_split=True))
+    questions = dict.fromkeys(("hall/ovens", "hall/saws"), "")
     watch = watch_of(questions)
     watch.keep_split("hall/ovens")
     restarted = watch_of(questions, value_marks.decode(watch.marks_to_save()))
@@ -48,5 +47,5 @@ def test_an_answer_takes_back_the_ends_of_a_split(device_field, names):
 
 
 def test_only_some_of_many_questions_are_asked_at_once():
-    watch = watch_of({f"hall/{number}": DeviceQuestion("id", is_split=True) for number in range(1000)})
+    watch = watch_of({f"hall/{number}": "id" for number in range(1000)})
     assert len(watch.found(0)) == ALARMS_MAX
