@@ -15,7 +15,8 @@ from gateway.values.watch.memory import LABELS_MAX, NO_ROOM, Memory
 from gateway.values.watch.vague_labels import VagueLabel
 from gateway.values.watch.view import View
 
-_VERDICTS: Final = frozenset("result verdict judgement judgment pass passed".split())
+_SUSPECTED_SERIALS: Final = 3  # most serial numbers that change are those of parts
+_VERDICTS: Final = frozenset("result verdict judgement judgment pass passed quality valid".split())
 _STATE: Final = re.compile(r"(?i)on|off|true|false|open|closed|up|down|run(?:ning)?|stop(?:ped)?|idle|n?ok|yes|no")
 
 
@@ -48,7 +49,9 @@ def follow_guesses(memory: Memory, view: View, labels: Labels, arrival: Arrival,
 def _label_of(memory: Memory, view: View, change: Change) -> VagueLabel | None:
     if change.name not in memory.labels and len(memory.labels) < LABELS_MAX and memory.room != NO_ROOM:
         is_passing = _is_tested_part(view, change) or UUID.fullmatch(change.content) is not None
-        memory.labels[change.name] = VagueLabel(change.content, change.kind >= SERIAL and not is_passing)
+        label = memory.labels[change.name] = VagueLabel(change.content, change.kind >= SERIAL and not is_passing)
+        if change.kind == SERIAL:
+            label.suspicions_left = _SUSPECTED_SERIALS
     return memory.labels.get(change.name)
 
 

@@ -7,7 +7,7 @@ precedes the names of all of them for good. ``guesses`` follows all other labels
 from typing import Final
 
 from gateway.common.base.hints import Hints
-from gateway.values.hinted import is_named_by, labels_in, prefix_of
+from gateway.values.hinted import is_named_by, is_within, labels_in, object_of, prefix_of
 from gateway.values.model import Value
 from gateway.values.watch.arrival import Arrival
 from gateway.values.watch.contents import NAMES_MAX
@@ -32,7 +32,7 @@ def follow_senders(memory: Memory, view: View, arrival: Arrival, login: str, hin
     labels = Labels(memory, view, arrival.arrived)
     finest = 0  # of two proven identifiers, the one with more contents tells more devices apart
     for change in labels.changes:
-        identifier = _identifier_of(memory, change, labels.unchanged_kind == EQUIPMENT)
+        identifier = _identifier_of(memory, view, change, labels.unchanged_kind == EQUIPMENT)
         if identifier is not None:
             _follow_identifier(memory, view, identifier, change, hints, arrival.arrived)
             if identifier.is_proven() and len(identifier.known) > finest:
@@ -50,7 +50,7 @@ def follow_senders(memory: Memory, view: View, arrival: Arrival, login: str, hin
     memory.count_labels()
 
 
-def _identifier_of(memory: Memory, change: Change, is_same_equipment: bool) -> Identifier | None:
+def _identifier_of(memory: Memory, view: View, change: Change, is_same_equipment: bool) -> Identifier | None:
     """A field that names parts of one device, or things that pass, becomes a vague label.
 
     So does a field that only an earlier release has taken for an identifier.
@@ -58,7 +58,7 @@ def _identifier_of(memory: Memory, change: Change, is_same_equipment: bool) -> I
     identifier = memory.identifiers.get(change.name)
     if identifier is None:
         has_room = len(memory.identifiers) < _IDENTIFIERS_MAX and memory.room != NO_ROOM
-        if change.kind >= HUB and change.name not in memory.labels and has_room:
+        if change.kind >= HUB and change.name not in memory.labels and has_room and _names_sender(view, change):
             identifier = memory.identifiers[change.name] = Identifier(change.content)
             memory.is_unsaved = True
     elif change.kind < HUB or identifier.is_spent() or (is_same_equipment and change.content != identifier.owner):
@@ -68,6 +68,13 @@ def _identifier_of(memory: Memory, change: Change, is_same_equipment: bool) -> I
         memory.is_unsaved = True
         return None
     return identifier
+
+
+def _names_sender(view: View, change: Change) -> bool:
+    """An object such as "motor" that has readings of its own, beside those of the message, is a part of the sender."""
+    folder = object_of(change.field.name)
+    inside = {is_within(name, folder) for name in readings_in(change.beside(view))}
+    return change.field.item != 0 or len(inside) < 2
 
 
 def _follow_identifier(memory: Memory, view: View, label: Identifier, change: Change, hints: Hints, now: int) -> None:
@@ -105,6 +112,15 @@ def _follow_login(memory: Memory, view: View, login: str, hints: Hints, now: int
             for series in memory.series.values():
                 series.login = login if series.login == former else series.login
     memory.note_change_of(label)
+
+
+def forget_logins(memory: Memory, view: View, hints: Hints) -> None:
+    """Logins tell no devices apart any more, once the topic belongs to a machine."""
+    label = memory.logins
+    if label is not None:
+        if label.has_prefix:
+            hints.ended = [f"{prefix_of(label.content)}/{name}" for name in view.names()[:NAMES_MAX]]
+        memory.logins, memory.is_unsaved = None, True
 
 
 def _end_passing_names(label: Identifier, values: list[Value], hints: Hints) -> None:

@@ -19,7 +19,7 @@ _COUNTER_STEPS: Final = 7  # of +1 in a row, after which a field may be a counte
 _RETURNS_IN_A_ROW: Final = 3  # over which a reading must follow the label, or run on across it
 _NEARER: Final = 4  # times, by which a reading must be nearer to its own last one than to the other's
 _JUMP: Final = 0.1  # of a reading's size
-_LARGE_JUMP: Final = 0.5
+_LARGE_JUMP: Final = 0.2
 _TOKEN: Final = re.compile(r"(?=.*\d)[\w-]{8,}")  # such as a UUID
 _NUMBERED: Final = re.compile(r"(.*?)(\d{1,18})")
 
@@ -147,7 +147,7 @@ class VagueLabel(Turns):
             self.suspicions_left = 0
         if self.is_telling and self.suspicions_left > 0 and has_jumped and not self.is_likely:
             self.add_evidence(0 if self.evidence else 1)
-        elif may_be_message_id:
+        elif may_be_message_id or self.suspicions_left == 0:
             self.add_evidence(-1)
         if self.suspicions_left > 0:
             self.suspicions_left -= 1

@@ -100,3 +100,10 @@ def test_ever_new_alarms_do_not_fill_the_memory():
         plant.send({"alarms": [{"id": f"A{n}"} | dict.fromkeys("efghjkm", 1)]})
     plant.restart()
     assert len(plant.send({"speed": 1, "alarms": []})) < 100 and present(plant) == {"speed": 1}
+
+
+def test_a_payload_that_is_a_list_of_unnamed_objects_ends_them_on_any_topic():
+    plant = Plant()
+    plant.send([{"code": 17, "text": "hot"}])
+    plant.send([])
+    assert present(plant) == {} and len(plant.marked()) == 2

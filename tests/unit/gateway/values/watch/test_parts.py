@@ -24,6 +24,13 @@ def test_rejected_part_has_good_readings(key, passed, rejected, part):
     assert plant.marked() == [] and plant.good("weight")["weight"].count(470) == 10
 
 
+def test_a_rejected_first_part_spoils_no_later_one():
+    plant = Plant()
+    for n in range(14):
+        plant.send({"serial": f"B{20 + n}", "valid": n % 3 > 0, "force": 20})
+    assert plant.good("force") == {"force": [20] * 13}
+
+
 def test_first_part_may_be_a_rejected_one():
     assert {row.quality for row in Plant().send({"barcode": "A1", "weight": 470, "quality": "NOK"})} == {192}
 

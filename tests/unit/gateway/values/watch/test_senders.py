@@ -295,3 +295,26 @@ def test_many_texts_hide_no_identifier():
     for n in range(6):
         plant.send(texts | {"meter_id": f"m{n % 2}", "kw": (COLD, HOT)[n % 2]})
     assert_apart(plant)
+
+
+def test_the_identifier_of_a_component_renames_nothing():
+    plant = Plant()
+    for n in range(12):
+        plant.send({"line_speed": 3, "motor": {"id": f"M{3 * (n % 2)}", "amp": (5, 9)[n % 2]}})
+    assert plant.good() == {"line_speed": [3] * 12, "motor/id": ["M0"] * 6, "motor/amp": [5] * 6}
+
+
+def test_the_successor_of_a_removed_machine_continues_its_series():
+    plant = Plant()
+    for login, machine in [("old", ""), ("old", "old"), ("new", "")]:
+        plant.machine = machine
+        plant.send({"rpm": 1}, login=login)
+    assert plant.good() == {"rpm": [1, 1, 1]}
+
+
+def test_the_passing_name_of_a_login_ends_when_it_gets_the_topic():
+    plant = Plant()
+    for login, machine in [("old", ""), ("new", ""), ("new", "new")]:
+        plant.machine = machine
+        rows = plant.send({"rpm": 1}, login=login)
+    assert [(row.name, row.quality) for row in rows] == [("rpm", 192), ("new/rpm", 0)]

@@ -178,3 +178,11 @@ def test_texts_that_change_at_random_cause_no_doubt_and_no_writes():
         plant.send({f"{key}_text": dice.choice("xyz") for key in "abc"} | {f"v{at}": dice.random() for at in range(20)})
         writes += len(plant.stored)
     assert plant.marked() == [] and writes == 1
+
+
+@pytest.mark.parametrize("steps", [1, 2, 5])
+def test_parts_with_unlike_readings_are_uncertain_only_at_first(steps):
+    plant = Plant()
+    for n in range(30 * steps):
+        plant.send({"sn": f"P27-{4711 + 7 * (n // steps)}", "torque": (5, 40, 15)[n % 3]})
+    assert len(plant.good("torque")["torque"]) >= 27 * steps
