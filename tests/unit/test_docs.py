@@ -26,6 +26,7 @@ FOLDERS = ("gateway", "sparkplug", "firmware_profiles", "systemd", "images", "to
 WITH_EARLIER_RELEASES = (
     "CHANGELOG.md",
     "upgrade-notes.md",
+    "earlier-upgrades.md",
     "store-format.md",
     "history-format.md",
 )
