@@ -80,6 +80,9 @@ def stored(influx, postgres, version=LATEST):
     for row, time_ms in postgres.query("SELECT to_json(v), extract(epoch FROM time) * 1000 FROM forebay_values v"):
         rows.append({"source": row["source"], "name": row["name"], **row, "time": int(time_ms)})
     rows = [{name: value for name, value in row.items() if value is not None} for row in rows]
+    for row in rows:
+        if (row.get("source") or row["tags"]["topic"]) == "uns/g/n/_/Null" and not _is_end_of_series(row):
+            row["quality"] = 192  # a Sparkplug null is now bad, but must keep its key
     return sorted(rows if version in since("0.10.0") else _with_good_nulls_and_no_ends(rows), key=repr)
 
 
