@@ -13,6 +13,7 @@ from tests.support.peers.databases import PASSWORD, USER, WAIT_S
 from tests.support.process.waiting import wait_for
 
 OUTPUTS = ("influxdb", "postgresql")
+NULLS_MS = (100, 102)  # after the full second, at which the node sends a null
 RANDOM_GATEWAY_NAME = "forebay-[0-9a-f]{8}"  # in the tag "gateway" of a point
 
 
@@ -81,7 +82,7 @@ def stored(influx, postgres, version=LATEST):
         rows.append({"source": row["source"], "name": row["name"], **row, "time": int(time_ms)})
     rows = [{name: value for name, value in row.items() if value is not None} for row in rows]
     for row in rows:
-        if (row.get("source") or row["tags"]["topic"]) == "uns/g/n/_/Null" and not _is_end_of_series(row):
+        if (row.get("source") or row["tags"]["topic"]) == "uns/g/n/_/Null" and row["time"] % 1000 in NULLS_MS:
             row["quality"] = 192  # a Sparkplug null is now bad, but must keep its key
     return sorted(rows if version in since("0.10.0") else _with_good_nulls_and_no_ends(rows), key=repr)
 

@@ -12,12 +12,19 @@ from gateway.values.watch.turns import Identifier
 from gateway.values.watch.vague_labels import Sighting, VagueLabel
 
 ROW_PREFIX: Final = "hints "  # precedes the topic
-_IDENTIFIER: Final = 2  # begins its entry in "labels". An entry that begins with 1 is skipped.
+# An entry in "labels" begins with its kind.
+_SETTLED: Final = 1  # only for a rollback, after which a vague label would otherwise begin with doubts
+_IDENTIFIER: Final = 2
 
 
 def pack_memory(memory: Memory) -> bytes:
     """Also notes that the memory is saved."""
     logins = memory.logins
+    settled: dict[str, list[object]] = {
+        name: [_SETTLED, label.owner, label.owner_pause, 0, 0, []]
+        for name, label in memory.labels.items()
+        if label.is_telling and label.evidence == 0
+    }
     record = {
         "heard": memory.heard,
         "series": {name: _packed_series(series) for name, series in memory.series.items()},
@@ -25,7 +32,7 @@ def pack_memory(memory: Memory) -> bytes:
         "by": memory.apart_by,
         "by_login": memory.is_apart_by_login,
         "plain": memory.has_plain_series,
-        "labels": {name: _packed_identifier(label) for name, label in memory.identifiers.items()},
+        "labels": settled | {name: _packed_identifier(label) for name, label in memory.identifiers.items()},
         "vague": {name: _packed_label(label) for name, label in memory.labels.items() if label.is_worth_saving()},
         "logins": None if logins is None else _packed_identifier(logins),
         "clocks": {key: _packed_clock(clock) for key, clock in memory.clocks.items()},
