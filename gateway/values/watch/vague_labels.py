@@ -110,7 +110,8 @@ class VagueLabel(Turns):
         self._steps = self._steps + 1 if _is_successor(content, self.content) else 0
         self.is_telling = self.is_telling and (self._steps < _COUNTER_STEPS or self.evidence > 0)
         speaks_for_devices = own is not None and self._weigh_return(now, own, other)
-        if own is None or not (own.has_returned or self.evidence > 0 or not self.is_telling):
+        may_be_reweighed = own is not None and not own.has_returned and self.is_telling and self.evidence == 0
+        if own is None or may_be_reweighed:  # a single return says no more than a new content
             self._weigh_newcomer(content, now, other)
         else:
             self.add_evidence(1 if speaks_for_devices else -1)
@@ -146,7 +147,8 @@ class VagueLabel(Turns):
         if is_token or (is_counted and not may_number_devices):
             self.suspicions_left = 0
         if self.is_telling and self.suspicions_left > 0 and has_jumped and not self.is_likely:
-            self.add_evidence(0 if self.evidence else 1)
+            if self.evidence == 0:  # only returns can make several devices likely
+                self.add_evidence(1)
         elif may_be_message_id or self.suspicions_left == 0:
             self.add_evidence(-1)
         if self.suspicions_left > 0:

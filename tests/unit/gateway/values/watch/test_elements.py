@@ -107,3 +107,11 @@ def test_a_payload_that_is_a_list_of_unnamed_objects_ends_them_on_any_topic():
     plant.send([{"code": 17, "text": "hot"}])
     plant.send([])
     assert present(plant) == {} and len(plant.marked()) == 2
+
+
+@pytest.mark.parametrize("item", [{"name": "wave", "value": [1, 2]}, {"device": "a", "alarms": [17]}])
+def test_a_payload_that_lists_other_tags_or_devices_ends_no_element(item):
+    plant = Plant()
+    plant.send([item])
+    plant.send([{"name": "speed", "value": 60}])
+    assert plant.marked() == []

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from gateway.common.base.value_options import Options
+from gateway.values.watch.topics import Watch
 from tests.support.hinted_rows import Plant
 
 COLD, HOT = 20.5, 80.5
@@ -318,3 +319,9 @@ def test_the_passing_name_of_a_login_ends_when_it_gets_the_topic():
         plant.machine = machine
         rows = plant.send({"rpm": 1}, login=login)
     assert [(row.name, row.quality) for row in rows] == [("rpm", 192), ("new/rpm", 0)]
+
+
+def test_a_stranger_is_doubted_although_the_watch_has_no_room_for_the_topic():
+    plant = Plant(machine="saw")
+    plant.watch = Watch(bytes_max=0)
+    assert [plant.send({"rpm": 1}, login=login)[0].quality for login in ("saw", "drill")] == [192, 64]
