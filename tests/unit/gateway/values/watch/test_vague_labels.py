@@ -91,6 +91,13 @@ def test_meters_with_consecutive_serial_numbers_share_no_good_series():
     assert plant.good("kwh") == {"kwh": [31, 31.01, 31.02]}
 
 
+def test_contents_with_readings_of_other_names_cast_no_doubt():
+    plant = Plant()
+    for n in range(30):
+        plant.send({"name": "ab"[n % 2], ("speed", "level")[n % 2]: 1.5})
+    assert plant.marked() == [] and plant.watch.questions == {}
+
+
 def test_door_contacts_without_a_number_are_found():
     plant = Plant()
     for n in range(30):
@@ -106,6 +113,7 @@ ONE_DEVICE = {
     "UUIDs": lambda n, dice: {"id": str(uuid.UUID(int=dice.getrandbits(128))), "power": dice.uniform(0, 900)},
     "random tokens": lambda n, dice: {"id": f"{dice.getrandbits(48):012x}", "power": dice.uniform(0, 900)},
     "reweighed parts": lambda n, dice: {"serial": f"A{n - 3 * (n % 10 == 9):06}", "weight": dice.gauss(500, 3)},
+    "parts that are all reweighed": lambda n, dice: {"id": f"A{n // 6 * 3 + n % 3}", "weight": dice.gauss(500, 3)},
     "tested parts": lambda n, dice: {"serial": f"SN{7000 + 7 * n}", "torque": n, "result": "OK"},
     "what has switched a relay": lambda n, dice: {"source": ("MQTT", "timer")[n % 8 < 3], "w": 1800 * (n % 8 < 3)},
     "a state": lambda n, dice: {"state": ("RUNNING", "JAMMED")[n % 2], "speed": 1200 * (n % 2)},
