@@ -66,17 +66,30 @@ def may_be_repeat(core: Core, connection: Connection, packet: Publish, now: i64)
 def remember(core: Core, connection: Connection, route: Route, packet: Publish, message: Message) -> None:
     """Note a message of QoS 1 or 2 once it has its decisions and its offset, unless it is a retransmission."""
     publishing = connection.publishing
-    if publishing is None or route.is_node_data or publishing.is_retransmitting:
+    if publishing is None or route.is_node_data or publishing.went_back:
         return
+    checksum = crc_of(route, packet)
+    if packet.packet_id <= RESTARTED_IDS:
+        _note_low_id(publishing, packet.packet_id, checksum)
     core.recent_publishes.add(
         publishing.publishes,
         packet.packet_id,
-        crc_of(route, packet),
+        checksum,
         message.arrived_utc,
         message.clock_state,
         message.offset,
         _decisions_of(message),
     )
+
+
+def _note_low_id(publishing: Publishing, packet_id: int, checksum: int) -> None:
+    """gmqtt's packet ids wrap at the Receive Maximum."""
+    publishes = publishing.publishes
+    if packet_id <= publishes.last_id:
+        publishes.has_wrapped = publishing.messages > 1 and publishes.last_id > RESTARTED_IDS
+        publishes.new_after_wrap.clear()
+    if publishes.has_wrapped and publishes.count_of(checksum) == 0:
+        publishes.new_after_wrap.append(checksum)
 
 
 def connection_ended(core: Core, connection: Connection, session: Session, is_clean: bool) -> None:
@@ -108,30 +121,36 @@ def _publishing_of(core: Core, connection: Connection, session: Session, now: i6
 
 def _retransmitted(publishing: Publishing, route: Route, packet: Publish) -> FirstArrival | None:
     publishes = publishing.publishes
+    publishing.messages += 1
     may_omit_dup = publishes.was_cut and not publishing.has_sent_new
     if packet.dup or may_omit_dup:
         publishes.sets_dup = publishes.sets_dup or packet.dup
         # A client with few packet ids soon comes round to an id that it has used for the same bytes.
         counts_on = packet.packet_id == publishes.last_id + 1
-        position = -1 if counts_on else publishes.position_of(packet.packet_id, crc_of(route, packet))
-        if position >= 0 and (packet.dup or _goes_back_in_its_count(publishing, packet.packet_id, position)):
-            publishing.is_retransmitting = True
+        checksum = crc_of(route, packet)
+        position = -1 if counts_on else publishes.position_of(packet.packet_id, checksum)
+        if position >= 0 and (packet.dup or _goes_back_in_its_count(publishing, packet.packet_id, checksum, position)):
+            publishing.went_back = publishes.count() - position
             return publishes.first_arrival_at(position)
-    publishing.is_retransmitting = False
+    publishing.went_back = 0
     publishing.has_sent_new = True
     return None
 
 
-def _goes_back_in_its_count(publishing: Publishing, packet_id: int, position: int) -> bool:
-    """MQTT.js and gmqtt retransmit without the DUP flag. A device that has restarted, or that always uses one packet
-    id, sends the same id and bytes for a new event.
+def _goes_back_in_its_count(publishing: Publishing, packet_id: int, checksum: int, position: int) -> bool:
+    """MQTT.js and gmqtt retransmit without the DUP flag. A device that has restarted, has come round in its packet
+    ids, or always uses one id, sends the same id and bytes for a new event.
     """
-    if publishing.is_retransmitting:
-        return True
     publishes = publishing.publishes
+    if publishing.went_back:
+        return publishes.count() - position < publishing.went_back  # retransmissions keep their order
+    was_sent_once = publishes.count_of(checksum) == 1
+    if packet_id <= RESTARTED_IDS:
+        return was_sent_once and checksum in publishes.new_after_wrap
+    may_count_on = 0 < packet_id - publishes.last_id <= RESTARTED_IDS  # its subscriptions have taken some ids
     follows_previous = publishes.packet_id_at(position - 1) == packet_id - 1
     precedes_next = publishes.packet_id_at(position + 1) == packet_id + 1
-    return packet_id > RESTARTED_IDS and (follows_previous or precedes_next)
+    return (follows_previous or precedes_next) and (was_sent_once or not may_count_on)
 
 
 def _replayed(core: Core, connection: Connection, route: Route, packet: Publish, now: i64) -> FirstArrival | None:

@@ -37,6 +37,8 @@ class Publishes:
         self.decisions: dict[bytes, bytes] = {}  # by entry, for the few messages that have any
         self.size: i64 = 0  # in bytes
         self.last_id: i64 = 0
+        self.has_wrapped: bool = False  # its packet ids have last begun again within a connection, so by no restart
+        self.new_after_wrap: list[int] = []  # the checksums of the low ids since then, unless it had sent them before
         self.connections: int = 0  # clients without an id of their own share a record
         self.was_cut: bool = False  # its last connection has ended without a DISCONNECT
         self.sets_dup: bool = False  # it has sent a message with the DUP flag
@@ -52,6 +54,10 @@ class Publishes:
         while at > 0 and at % _ENTRY_BYTES != 0:
             at = self.entries.rfind(key, 0, at + len(key) - 1)
         return at // _ENTRY_BYTES
+
+    def count_of(self, checksum: int) -> int:
+        """Count the messages with this checksum. Other bytes of an entry add to that by rare chance."""
+        return self.entries.count(checksum.to_bytes(4, "little"))
 
     def packet_id_at(self, position: int) -> int:
         """Return 0 if there is no such position."""
@@ -195,7 +201,8 @@ class Publishing:
         self.has_own_id = has_own_id
         self.publishes = publishes
         self.began_at = began_at  # monotonic ms of its first message
-        self.is_retransmitting: bool = False  # its last message was a retransmission
+        self.messages: i64 = 0  # of QoS 1 and 2
+        self.went_back: i64 = 0  # by so many messages, if its last one was a retransmission
         self.has_sent_new: bool = False  # retransmissions come first, so they are over
 
 

@@ -89,8 +89,21 @@ def test_a_subscriber_still_gets_the_retransmission():
         ([1, 2, 3], [2, 3], 5),
         ([4660], [4660], 2),
         ([*range(1, 101), *range(1, 57)], [57, 58], 158),
+        ([*range(1, 101), *range(1, 57)], [58, 59], 158),
+        (range(1, 101), [99, 100, 1, 2], 102),
+        ([*range(1, 101), 1, 2, 3], [1, 2, 3], 106),
     ],
-    ids=["retransmits", "wraps", "restarts", "restarts and subscribes", "has one id", "has few ids"],
+    ids=[
+        "retransmits",
+        "wraps",
+        "restarts",
+        "restarts and subscribes",
+        "has one id",
+        "has few ids",
+        "has few ids and subscribes",
+        "wraps just after its retransmissions",
+        "restarts just after a wrap",
+    ],
 )
 def test_a_client_without_the_dup_flag_that(before, after, rows):
     plant = Plant()
@@ -98,6 +111,49 @@ def test_a_client_without_the_dup_flag_that(before, after, rows):
     plant.send(scale, before)
     plant.send(plant.cut(scale), after)
     assert plant.rows() == rows
+
+
+def send_strokes(plant, press, strokes, after_ms=10):
+    """As gmqtt does under a Receive Maximum of 100."""
+    for stroke in strokes:
+        plant.send(press, [(stroke - 1) % 99 + 1], b"%d" % stroke, after_ms)
+
+
+@pytest.mark.parametrize("after_ms", [10, 20_000])
+@pytest.mark.parametrize(("first", "last"), [(97, 102), (99, 100), (100, 100), (100, 104), (114, 118), (205, 205)])
+def test_a_retransmission_without_the_dup_flag_is_recognised_around_a_wrap(first, last, after_ms):
+    plant = Plant()
+    press = plant.device()
+    send_strokes(plant, press, range(1, last + 1), after_ms)
+    press = plant.cut(press)
+    send_strokes(plant, press, range(first, last + 3))
+    send_strokes(plant, plant.cut(press), range(last + 1, last + 4))
+    assert plant.rows() == last + 3
+
+
+@pytest.mark.parametrize("last", [99, 102, 150])
+def test_a_device_that_counts_from_one_again_after_each_restart_loses_nothing(last):
+    plant = Plant()
+    press = plant.device()
+    for count in (last, 20, 20):
+        send_strokes(plant, press, range(1, count + 1))
+        press = plant.cut(press)
+    assert plant.rows() == last + 40
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "after_ms"),
+    [([b"off"] * 99, [b"on"] * 30, 10), ([b"on"] * 50 + [b"off"] * 49, [b"on", b"off"], 20_000)],
+    ids=["since the wrap", "long before the wrap"],
+)
+def test_a_restarted_device_loses_no_message_that_it_has_also_sent(before, after, after_ms):
+    plant = Plant()
+    switch = plant.device()
+    for payloads in (before, after):
+        for packet_id, payload in enumerate(payloads, 1):
+            plant.send(switch, [packet_id], payload, after_ms)
+    plant.send(plant.cut(switch), [1], b"on")
+    assert plant.rows() == len(before) + len(after) + 1
 
 
 def test_equal_bytes_after_a_disconnect_are_a_new_event():
