@@ -178,7 +178,7 @@ def fallen_counters(
     history, options = CountHistory(gateway, settings), settings.source_options
     latest: dict[Field, CountReading] = {}
     names: dict[Field, str] = {}
-    for field, reading in history.readings_in(sorted(current, key=lambda stored: stored.arrived)):
+    for field, reading in sorted(history.readings_in(current)):
         tags = options.tags_for(field.topic)
         rule = None if tags is None else tags.rule_of(field.address)
         name, unit = (field.address, "") if rule is None else (rule.name, rule.unit)

@@ -43,6 +43,8 @@ class Field(NamedTuple):
 
 
 class CountReading(NamedTuple):
+    """Readings sort by arrival. Those of one millisecond, such as a birth and its first data, count as rising."""
+
     arrived: int
     total: Decimal  # as the meter has it: without scale, offset and the counts of former meters
 
@@ -68,7 +70,7 @@ class Restart(NamedTuple):
 
 def has_fallen(earlier: CountReading, later: CountReading) -> bool:
     """Tell whether a count may have begun again. A measurement that merely wavers does not halve."""
-    return 0 < earlier.total and 2 * later.total < earlier.total
+    return earlier < later and 0 < earlier.total and 2 * later.total < earlier.total
 
 
 def _offset_in(tags: TopicTags | None, address: str) -> Decimal:
@@ -146,7 +148,7 @@ class CountHistory:
     def restart_of(self, field: Field, known: Iterable[CountReading]) -> Restart | None:
         """Return the last fall among the ``known`` readings, unless the count has caught up or was continued."""
         start = max(self._continued_at(field), self._retagged_at(field))
-        readings = sorted((one for one in known if one.arrived >= start), key=lambda reading: reading.arrived)
+        readings = sorted(one for one in known if one.arrived >= start)
         falls = [pair for pair in pairwise(readings) if pair[1].total < pair[0].total]
         for last, first in reversed(falls):
             if readings[-1].total < last.total:

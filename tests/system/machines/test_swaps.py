@@ -6,10 +6,12 @@ import time
 
 import pytest
 
+from gateway.common.util.times import utc_ms
 from gateway.manage.machines import counters, restarts
 from gateway.manage.operations import replacement
 from tests.support.aged import life
 from tests.support.aged.table_rig import Plant
+from tests.support.sparkplug.messages import data, metric, nbirth
 from tests.system.machines.steps import add, follow, reasons, send, values
 
 ENERGY = "plant/meter/energy"
@@ -119,6 +121,25 @@ def test_count_before_a_swap_on_the_same_topic_is_offered_and_not_changed(plant)
 def test_value_that_usually_begins_again_raises_no_question(plant, field):
     add(plant, "meter")
     count(plant, 500, 900, 0, field=field)
+    assert not reasons(plant, "count_restarted")
+
+
+def test_counter_that_rises_within_the_millisecond_of_its_birth_raises_no_question(plant):
+    node, at = plant.gateway.wire("node"), utc_ms()
+    messages = [nbirth(at, metrics=[metric("Counter", 1, 0, at)]), data(at, 1, 1), data(at, 2, 2)]
+    for topic, payload in messages:
+        node.publish(topic, payload)
+    time.sleep(6)
+    assert not reasons(plant, "count_restarted")
+    node.publish(*nbirth(utc_ms(), metrics=[metric("Counter", 1, 0, utc_ms())]))
+    time.sleep(6)
+    counters._last_quiet_looks.clear()
+    assert reasons(plant, "count_restarted")
+
+
+def test_batch_with_its_newest_count_first_raises_no_question(plant):
+    add(plant, "meter")
+    send(plant, "meter", ENERGY, values=[{"timestamp": utc_ms() - 1000 * age, "kwh": 2 - age} for age in range(3)])
     assert not reasons(plant, "count_restarted")
 
 
