@@ -75,7 +75,8 @@ def restarted(gateway: Target, began: float) -> Status:
 def show(cli: Invocation) -> None:
     """Show the gateway's time, and whether it is synchronised."""
     clock = cli.call(machine.clock)
-    state = "set by hand, not synchronised" if clock.get("set_by_hand") else "not synchronised"
+    state = "not synchronised, but confirmed by another clock" if clock.get("confirmed") else "not synchronised"
+    state = "set by hand, not synchronised" if clock.get("set_by_hand") else state
     cli.say(f"{time_of(clock['time_ms'])}, {'synchronised' if clock['synchronised'] else state}", **clock)
 
 

@@ -28,7 +28,7 @@ async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     control = await ControlStream.open(control_socket)
     last_run = await control.ask(commands.output_last_run.call(name=row.name, wants_last_run=True))
     watch = LossWatch(row, control, last_run)
-    connections = open_connections(row, gateway_name)
+    connections = open_connections(row, gateway_name, data_dir)
     mqtt = await open_mqtt(control_socket)
     properties = Properties()
     properties.session_expiry_interval = NEVER

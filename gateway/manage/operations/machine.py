@@ -11,6 +11,7 @@ from gateway.common.settings.table import TABLE
 from gateway.common.status.appliance import NetworkChange, NetworkStatus
 from gateway.common.system import boards
 from gateway.common.system.clock import read_clocks, was_set
+from gateway.common.system.confirmation import is_confirmed
 from gateway.common.system.disk_info import disk_of, model, mount_of
 from gateway.manage.gateway import Gateway
 from gateway.manage.operation import Range, operation
@@ -38,6 +39,7 @@ class Clock(TypedDict):
     time_ms: int
     synchronised: bool
     set_by_hand: NotRequired[bool]
+    confirmed: NotRequired[bool]  # by either of these, or by another clock
 
 
 @operation("GET", "/board", READ_ONLY)
@@ -81,9 +83,9 @@ def restart(gateway: Gateway) -> dict[str, bool]:
 
 @operation("GET", "/time", READ_ONLY)
 def clock(gateway: Gateway) -> Clock:
-    """Return the time in milliseconds since 1970, and whether the clock is synchronised or was set by hand."""
-    now = read_clocks()
-    return {"time_ms": now.wall_ms, "synchronised": now.synced, "set_by_hand": was_set()}
+    """Return the time in milliseconds since 1970, and whether the clock is synchronised, set by hand or confirmed."""
+    now, confirmed = read_clocks(), is_confirmed(gateway.data_dir)
+    return {"time_ms": now.wall_ms, "synchronised": now.synced, "set_by_hand": was_set(), "confirmed": confirmed}
 
 
 @operation("POST", "/time", ADMIN)

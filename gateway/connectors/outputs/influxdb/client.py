@@ -13,6 +13,7 @@ import time
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
 from itertools import groupby
+from pathlib import Path
 from typing import Any, Final, final
 from urllib.parse import urlencode
 
@@ -65,8 +66,8 @@ class _UnreadableError(UnavailableError):
 class InfluxDb:
     """The ``Database`` for InfluxDB. Several threads may use it."""
 
-    def __init__(self, row: OutputRow, gateway: str = "") -> None:
-        self._row, self._http = row, Http(row)
+    def __init__(self, row: OutputRow, gateway: str = "", data_dir: Path | None = None) -> None:
+        self._row, self._http = row, Http(row, data_dir)
         self._api = row.api_version  # for writes
         self._queried_name = row.database  # differs if that is a bucket's id
         self._measurement = row.measurement_name
@@ -417,8 +418,8 @@ class InfluxDb:
             raise _UnreadableError("the server does not answer InfluxQL") from None
 
 
-def open_connections(row: OutputRow, gateway_name: str) -> list[Database]:
-    return [InfluxDb(row, gateway_name)] * row.connections  # it has a pool of its own
+def open_connections(row: OutputRow, gateway_name: str, data_dir: Path | None) -> list[Database]:
+    return [InfluxDb(row, gateway_name, data_dir)] * row.connections  # it has a pool of its own
 
 
 def _write_path(row: OutputRow, api: int) -> str:

@@ -6,7 +6,10 @@ import ssl
 import threading
 import zlib
 from base64 import b64encode
+from contextlib import suppress
+from email.utils import parsedate_to_datetime
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
 import urllib3
@@ -15,6 +18,7 @@ from gateway import __version__
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.failures import Failure
+from gateway.common.system.confirmation import see_witness
 from gateway.common.util import http_client
 from gateway.common.util.connection_errors import cause_of_error, cause_of_http_status
 from gateway.common.util.files import FileVersion, file_version
@@ -100,8 +104,8 @@ class Answer(NamedTuple):
 class Http:
     """Several threads may use it. Its methods raise UnavailableError."""
 
-    def __init__(self, row: OutputRow) -> None:
-        self._row = row
+    def __init__(self, row: OutputRow, data_dir: Path | None = None) -> None:
+        self._row, self._data_dir = row, data_dir
         self._compressing = threading.Lock()  # so that an output never takes all cores from the broker
         self._pool: urllib3.PoolManager | None = None
         self._ca_version: FileVersion = None
@@ -169,6 +173,8 @@ class Http:
             is_from_proxy = _TUNNEL_REFUSED.match(text)
             cause = failures.PROXY_REFUSES if is_from_proxy else cause_of_error(http_client.first_cause(error))
             raise UnreachableError(printable_reason(f"connection{way} failed: {text}", self._row), cause) from None
+        with suppress(KeyError, ValueError, OverflowError):
+            see_witness(self._data_dir, 1000 * int(parsedate_to_datetime(response.headers["Date"]).timestamp()))
         return Answer(response.status, content, {name.title(): value for name, value in response.headers.items()})
 
 

@@ -5,6 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Final, NamedTuple, final
 
 import psycopg
@@ -15,6 +16,7 @@ from gateway.common.errors import reraised
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status import failures
 from gateway.common.status.facts import Complete
+from gateway.common.system.confirmation import see_witness
 from gateway.connectors.outputs.database import (
     LOCKED,
     Database,
@@ -115,8 +117,8 @@ def _is_about_values(error: psycopg.Error) -> bool:
 class PostgreSql:
     """The ``Database`` for PostgreSQL. ``gateway`` is the name in each row's key."""
 
-    def __init__(self, row: OutputRow, gateway: str, book: TagBook | None = None) -> None:
-        self._row, self._gateway = row, gateway
+    def __init__(self, row: OutputRow, gateway: str, book: TagBook | None = None, data_dir: Path | None = None) -> None:
+        self._row, self._gateway, self._data_dir = row, gateway, data_dir
         self._session, self._names = Session(row), Names(row.table)
         self._statements = Statements(self._names, row.partitioned)
         self._facts = FactTables(self._session, self._names, gateway, self._advice())
@@ -170,6 +172,7 @@ class PostgreSql:
 
     def _read_catalogue(self) -> _Catalogue:
         found = _Catalogue(*self._session.run((_CATALOGUE, vars(self._names) | {"table": self._row.table}))[0])
+        see_witness(self._data_dir, 1000 * found.now_s)
         if found.is_restoring:
             raise UnavailableError("the database is being restored", failures.RESTORING)
         if found.is_hidden and not found.has_table:
@@ -534,6 +537,6 @@ RETURNING true"""
                 raise UnavailableError("the server was restarted or replaced")
 
 
-def open_connections(row: OutputRow, gateway_name: str) -> list[Database]:
+def open_connections(row: OutputRow, gateway_name: str, data_dir: Path | None) -> list[Database]:
     book = TagBook()
-    return [PostgreSql(row, gateway_name, book) for _ in range(row.connections)]
+    return [PostgreSql(row, gateway_name, book, data_dir) for _ in range(row.connections)]

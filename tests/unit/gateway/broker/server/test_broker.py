@@ -1,5 +1,6 @@
 """What the broker process decides. It runs whole, on a virtual clock, and is asked through its control commands."""
 
+import contextlib
 import select
 import signal
 import socket
@@ -11,6 +12,8 @@ import pytest
 from gateway.broker.server import broker, safe_mode
 from gateway.broker.server.broker import CLOCK_READING_MS, DISK_CHECK_MS
 from gateway.broker_access.control_client import RefusedError, open_tunnel
+from gateway.common.control import commands
+from gateway.common.system.confirmation import is_confirmed, see_witness
 from gateway.common.system.sd_daemon import EXIT_RESTART, Systemd
 from gateway.mqtt.reasons import NOT_AUTHORIZED, SERVER_SHUTTING_DOWN
 from tests.support.aged.virtual_gateway import VirtualGateway
@@ -205,6 +208,35 @@ def test_clock_reading_counts_only_without_a_pause_around_it(gateway, machine, m
         behind_ms = machine.utc_ms - gateway.ask("completeness")["now"]
         is_saved = gateway.ask("status")["store"]["commits"] > commits
     assert (behind_ms, is_saved) == ((0, True) if is_followed else (3_600_000, False))
+
+
+@pytest.fixture
+def arrivals(gateway, machine, monkeypatch):
+    """The core's clock in a running gateway that has no time server."""
+    ports, set_utc = [], broker.StatePort.set_utc
+    monkeypatch.setattr(broker.StatePort, "set_utc", lambda port, *given: (ports.append(port), set_utc(port, *given)))
+    machine.is_synchronised = False
+    with gateway:
+        yield ports[0]._core.arrivals
+
+
+def test_live_device_confirms_the_clock_until_it_is_stepped(gateway, machine, arrivals):
+    assert not arrivals.is_confirmed
+    arrivals.has_witness = True
+    time.sleep(2)
+    assert (arrivals.is_confirmed, arrivals.has_witness) == (True, False)
+    assert is_confirmed(gateway.folder / "data")
+    arrivals.has_witness = True  # by the time before the step
+    machine.step_clock(3600)
+    time.sleep(2)
+    assert not arrivals.is_confirmed
+
+
+def test_report_of_an_output_confirms_the_clock_at_once(gateway, machine, arrivals):
+    see_witness(gateway.folder / "data", machine.utc_ms)
+    with contextlib.suppress(RefusedError):
+        gateway.ask(commands.output_expected, name="db")
+    assert arrivals.is_confirmed
 
 
 def test_lost_store_stops_the_broker(gateway):

@@ -45,3 +45,8 @@ def test_clock_is_set_in_utc_milliseconds(monkeypatch, when, time_ms):
 def test_clock_is_shown_with_its_origin(synchronised, by_hand, state):
     gateway = Scripted({"machine.clock": {"time_ms": 2000, "synchronised": synchronised, "set_by_hand": by_hand}})
     assert gateway.run("time show").out == f"1970-01-01T00:00:02.000Z, {state}\n"
+
+
+def test_unsynchronised_clock_is_shown_as_confirmed():
+    gateway = Scripted({"machine.clock": {"time_ms": 2000, "synchronised": False, "confirmed": True}})
+    assert gateway.run("time show").out.endswith(", not synchronised, but confirmed by another clock\n")

@@ -115,3 +115,14 @@ def test_tls_goes_through_a_tunnel_and_expects_the_servers_name(serve, monkeypat
     request = ends[0].recv(4096)
     assert request.startswith(b"CONNECT localhost:443 ")
     assert b"proxy-authorization: Basic YTpi" in request and b"secret" not in request
+
+
+@pytest.mark.parametrize(
+    ("date", "times"),
+    [(b"Sun, 10 Jan 2027 02:00:00 GMT", [1_799_546_400_000]), (b"soon", []), (b"1 Jan 99999999999 02:00:00 GMT", [])],
+)
+def test_the_date_of_an_answer_is_a_witness_of_the_clock(serve, monkeypatch, date, times):
+    seen = []
+    monkeypatch.setattr(http_requests, "see_witness", lambda _, time: seen.append(time))
+    http, _ = serve(b"HTTP/1.1 204 No Content\r\nDate: " + date + b"\r\n\r\n")
+    assert (http.get("/ping").status, seen) == (204, times)
