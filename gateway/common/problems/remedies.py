@@ -39,6 +39,7 @@ REMEDIES: Final = {
     failures.NO_DATABASE: "create the database, or correct its name or its retention policy",
     failures.NO_ORGANISATION: f"enter the token's organisation {_IN_FORM}",
     failures.RESTORING: "wait until the restore has ended",
+    failures.NAME_TAKEN: f"give this gateway a name of its own {_IN_FORM}",
     failures.READ_ONLY: f"{_ASK} make the read-only database writable; if it is a standby, use the primary's address",
     failures.LOCKED: f"{_ASK} end the transaction that locks the table, or wait until it ends",
     failures.DISK_FULL: "make room on the server's disk",
@@ -62,6 +63,11 @@ _OUTPUT_OPTIONS: Final = {
     failures.WRONG_HOST_NAME: "--url URL",
     failures.WRONG_LOGIN: "--password-file FILE",
     failures.NO_ORGANISATION: "--org NAME",
+    failures.NAME_TAKEN: "--gateway-name NAME",
+}
+_OTHER_OUTPUT_OPTIONS: Final = {
+    failures.WRONG_LOGIN: " (for a token, use --token-file)",
+    failures.NAME_TAKEN: " (for InfluxDB, use --tag gateway=NAME, and repeat its other tags)",
 }
 _UPLINK_OPTIONS: Final = {
     failures.UNTRUSTED: "--tls-ca FILE",
@@ -81,7 +87,7 @@ def command_for_output(cause: str, name: str) -> str:
     options = _OUTPUT_OPTIONS.get(cause)
     if options is None:
         return ""
-    other = " (for a token, use --token-file)" if cause == failures.WRONG_LOGIN else ""
+    other = _OTHER_OUTPUT_OPTIONS.get(cause, "")
     return f"; in a terminal{other}: forebay output set {options} {argument(name)}"
 
 

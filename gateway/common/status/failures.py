@@ -35,6 +35,7 @@ LACKS_RIGHT: Final = "lacks_right"
 NO_DATABASE: Final = "no_database"
 NO_ORGANISATION: Final = "no_organisation"
 RESTORING: Final = "restoring"
+NAME_TAKEN: Final = "name_taken"  # another gateway writes under it
 READ_ONLY: Final = "read_only"
 LOCKED: Final = "locked"
 DISK_FULL: Final = "disk_full"

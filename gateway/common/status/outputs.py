@@ -17,6 +17,7 @@ class Writing(TypedDict):
     error_code: NotRequired[str]  # its cause, from ``failures``
     values: int  # stored since the process started
     is_process_busy: NotRequired[bool]  # the processor is its limit
+    has_twin: NotRequired[bool]  # another gateway waits to write under the same name
 
 
 class Assurance(TypedDict):

@@ -41,6 +41,7 @@ class Expected:
     is_newest_a_copy: bool = False  # of an earlier message, so an older copy of the table may have that row too
     predecessors: list[str] = field(default_factory=list)  # the earlier writers to this database, the latest first
     resends: list[Mark] = field(default_factory=list)  # before each number, copies from that place on were stored
+    held_at: str = ""  # the output's ``place`` when values have waited for a name that another gateway was using
 
     @classmethod
     def from_json(cls, document: dict[str, Any]) -> Expected:
@@ -55,10 +56,6 @@ class Expected:
         """Expect neither the stored mark nor any receipt."""
         self.needed = 0
         self.receipts = []
-
-    def change_writer(self) -> None:
-        self.writer = new_writer()
-        self.forget_writes()
 
     def forget_rows(self) -> None:
         self.samples, self.deleted, self.newest_point = [], [], ""

@@ -38,8 +38,9 @@ from gateway.connectors.outputs.database import (
     UnavailableError,
     UnreachableError,
 )
-from gateway.connectors.outputs.expected import Expected, ExpectedRow
+from gateway.connectors.outputs.expected import Expected, ExpectedRow, new_writer
 from gateway.connectors.outputs.loss_search import LossSearch, has_row
+from gateway.connectors.outputs.name_claim import RENEW_S, VALID_S, NameClaim, TwinError
 from gateway.connectors.outputs.points import time_of
 
 CHECK_S: Final = 5.0
@@ -62,12 +63,12 @@ class AwaitsRestoreError(UnreachableError):
 class LossWatch:
     """All connections of an output share one."""
 
-    def __init__(self, row: OutputRow, control: ControlStream, last_run: LastRun) -> None:
+    def __init__(self, row: OutputRow, control: ControlStream, last_run: LastRun, claim: NameClaim) -> None:
         self.assurance: Assurance = {"proof": PROOF_STORED, "proof_note": None, "warning": None}
         self.is_repairing = False
         self.losses = 0  # that this process has found
         self._row, self._name = row, row.name
-        self._control = control
+        self._control, self.claim = control, claim
         self._last_run: LastRun | None = last_run  # until the first check
         self._expected = Expected.from_json(last_run["expected"])
         self._number = max([self._expected.last.number, *self._expected.receipts])  # the last one that was used
@@ -96,7 +97,8 @@ class LossWatch:
 
     def _blocks_writes(self) -> bool:
         lacks_slots = self._has_mark and len(self._expected.receipts) > RECEIPT_SLOTS * 3 // 4
-        return self._has_failed or not self._has_table or lacks_slots
+        lacks_claim = self._has_mark and self.claim.is_older_than(VALID_S)
+        return self._has_failed or not self._has_table or lacks_slots or lacks_claim
 
     @contextlib.contextmanager
     def receipt(self) -> Iterator[Receipt | None]:
@@ -180,11 +182,11 @@ class LossWatch:
         try:
             await self._check(database, is_writing)
             self._failed_checks = 0
-        except AwaitsRestoreError:
+        except AwaitsRestoreError, TwinError:
             raise
         except UnavailableError as error:
             self._failed_checks += 1
-            if self._failed_checks < FAILED_CHECKS_MAX:
+            if self._failed_checks < FAILED_CHECKS_MAX or self._is_held() or self.claim.is_twin:
                 raise
             await asyncio.to_thread(database.check)
             self._has_table = True
@@ -193,6 +195,7 @@ class LossWatch:
         self._has_failed = False
 
     async def _check(self, database: Database, is_writing: bool) -> None:
+        await self._claim_name(database)
         written_at = self._written_at
         position = await self._control.ask(commands.output_position.call(name=self._name, wants_position=True))
         self.is_repairing = position["is_repairing"]
@@ -204,9 +207,8 @@ class LossWatch:
             if self._last_run["is_moved"]:
                 await self._follow_move(database, self._last_run, found, mark, position["formers"])
             mark = self._continue_last_run(found, mark)
-        elif found.mark is not None and found.mark.number > self._number:  # of a gateway with a copy of our card
-            self._expected.change_writer()
-            self._has_mark = False
+        elif found.mark is not None and found.mark.number > self._number:  # of a copy that has no claim to this name
+            self._change_writer()
             found = found._replace(mark=None)
         for former in position["formers"]:
             await self._examine(database, former, mark)
@@ -216,6 +218,8 @@ class LossWatch:
                 self._await_restore("its table has gone")
             await asyncio.to_thread(database.create)
             found = await self._inspect(database, receipts)
+        if not found.lacks_table and not found.no_mark_reason:
+            await self._claim_name(database)  # if the table is new
         self._has_table = not found.lacks_table
         if expected.has_rows:
             await self._look_for_loss(database, found, receipts & set(expected.receipts), mark)
@@ -234,6 +238,29 @@ class LossWatch:
         if self._has_table and self._now() >= self._chores_at:
             await self._maintain(database)
         await self._finish_check(found)
+
+    def _change_writer(self) -> None:
+        """Leave the mark to a copy of this gateway."""
+        self._expected.writer, self._has_mark = new_writer(), False
+        self._expected.forget_writes()
+
+    def _is_held(self) -> bool:
+        return self._expected.held_at == self._row.place
+
+    async def _claim_name(self, database: Database) -> None:
+        """Values that have waited while another gateway wrote could replace its rows, even after that one has gone."""
+        if self._is_held():
+            await self.claim.look(database)
+            raise TwinError(self.claim.name)
+        try:
+            if self.claim.is_older_than(RENEW_S):
+                await self.claim.renew(database)
+        except TwinError:
+            self._change_writer()
+            position = await self._control.ask(commands.output_position.call(name=self._name, wants_position=True))
+            self._expected.held_at = self._row.place if position["has_messages"] else ""
+            await self._tell_broker(expected=vars(self._expected), must_save=self._is_held())
+            raise
 
     def _note_compared(self) -> None:
         """Forget the reasons to suspect a loss, now that it has been found or ruled out."""

@@ -16,6 +16,7 @@ from gateway.connectors.outputs.delivery import Delivery
 from gateway.connectors.outputs.fact_writer import FactWriter
 from gateway.connectors.outputs.inbox import Inbox
 from gateway.connectors.outputs.loss_watch import LossWatch
+from gateway.connectors.outputs.name_claim import NameClaim, identity_of
 from gateway.mqtt.packets import V5, Connect, Properties
 
 REPORT_S: Final = 1.0
@@ -27,8 +28,8 @@ async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     gateway_name = name_in_rows(row, data_dir)
     control = await ControlStream.open(control_socket)
     last_run = await control.ask(commands.output_last_run.call(name=row.name, wants_last_run=True))
-    watch = LossWatch(row, control, last_run)
     connections = open_connections(row, gateway_name, data_dir)
+    watch = LossWatch(row, control, last_run, NameClaim(row, gateway_name, identity_of(data_dir)))
     mqtt = await open_mqtt(control_socket)
     properties = Properties()
     properties.session_expiry_interval = NEVER
@@ -40,15 +41,17 @@ async def run(row: OutputRow, data_dir: Path, control_socket: Path) -> None:
     )
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(delivery.run())
-        tasks.create_task(_report(row.name, delivery, control, mqtt))
+        tasks.create_task(_report(row.name, delivery, watch.claim, control, mqtt))
 
 
-async def _report(name: str, delivery: Delivery, control: ControlStream, mqtt: SmallClient) -> None:
+async def _report(name: str, delivery: Delivery, claim: NameClaim, control: ControlStream, mqtt: SmallClient) -> None:
     process_load.measure_cpu_time()
     while True:
         writing = delivery.progress()
         if process_load.is_saturated():
             writing["is_process_busy"] = True
+        if claim.has_twin:
+            writing["has_twin"] = True
         await control.ask(commands.output_progress.call(name=name, writing=writing))
         mqtt.ping()
         await mqtt.outlasts("delivery", REPORT_S)

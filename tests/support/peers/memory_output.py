@@ -70,7 +70,8 @@ class Broker:
             await self.commits[-1]
         if "wants_position" in request:
             offset = min({*self.sent, len(self.sent) + 1} - {*self.acknowledged, *self.refused})
-            return {"offset": offset, "utc": self.utc(), "is_repairing": bool(self.losses), "formers": []}
+            state = {"is_repairing": bool(self.losses), "has_messages": offset <= len(self.sent)}
+            return {"offset": offset, "utc": self.utc(), "formers": [], **state}
         return copy.deepcopy(self.last_run) if "wants_last_run" in request else True
 
     async def tell(self, call):
@@ -140,7 +141,10 @@ class Database:
         self.check()
         if self.no_mark_reason:
             return Found(table=self.table, no_mark_reason=self.no_mark_reason, can_read_rows=self.can_read_rows)
-        return Found(self.marks.get(writer), list(self.receipts.values()), not self.table, self.table)
+        own = [
+            number for (of, _), number in self.receipts.items() if of == writer and number >= min(receipts, default=0)
+        ]
+        return Found(self.marks.get(writer), own, not self.table, self.table)
 
     def write_mark(self, writer, mark):
         self.marks[writer] = mark
@@ -210,6 +214,7 @@ def output(monkeypatch):
         monkeypatch.setattr(runner.ControlStream, "open", mock.AsyncMock(return_value=made.broker))
         monkeypatch.setattr(runner, "open_mqtt", mock.AsyncMock(return_value=made.broker))
         monkeypatch.setattr(runner, "open_connections", lambda *_: [made.database] * 2)
+        monkeypatch.setattr(runner, "identity_of", lambda _: 1)
         monkeypatch.setattr(asyncio, "to_thread", _request)
         made.start()
         made.wait(1)

@@ -10,7 +10,7 @@ from gateway.common.auth.certificates import WARN_S
 from gateway.common.base.destinations import SPARKPLUG_HOST, UPLINK, dead_queue_of, describe, output_name, uplink_id
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key
-from gateway.common.problems.remedies import remedy_for
+from gateway.common.problems.remedies import command_for_output, remedy_for
 from gateway.common.settings.groups.alarms import AlarmSettings
 from gateway.common.status import failures, line_gateways
 from gateway.common.status.broker import Status
@@ -184,6 +184,8 @@ def _output(row: OutputStatus, after_ms: int, active: Active) -> Iterator[Found]
         yield found.lasting(down_ms).harmless_if(row["state"] == STARTING)
     elif row["state"] == PAUSED:
         yield catalogue.OUTPUT_PAUSED.found(row["name"])
+    if row.get("has_twin"):
+        yield catalogue.OUTPUT_TWIN.found(row["name"], command=command_for_output(failures.NAME_TAKEN, row["name"]))
     if (assurance := row.get("assurance")) and assurance["warning"]:
         yield catalogue.OUTPUT_UPKEEP.found(row["name"], reason=assurance["warning"]).harmless_if(True)
     if assurance and assurance.get("proof") == PROOF_UNVERIFIED and row.get("auto_resend"):

@@ -47,6 +47,9 @@ class Repair:
                 return LogPosition(offset, moment.utc)
         return LogPosition(offset, 0 if recorder is None else recorder.lost_rows.waiting_since(self._queue))
 
+    def has_messages(self) -> bool:
+        return self._port.progress_of(self._queue).count > 0
+
     def notice(self) -> str | None:
         """Describe a repair that has just ended."""
         return self._notice if self._context.turn.now() < self._notice_until else None

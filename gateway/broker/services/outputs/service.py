@@ -174,7 +174,8 @@ class Outputs(Supervisor[OutputRow, _Output]):
         if "wants_position" in request:
             offset, utc = repair.position()
             formers = self._databases.formers(without=child.examined)
-            return {"offset": offset, "utc": utc, "is_repairing": record.loss is not None, "formers": formers}
+            state = {"is_repairing": record.loss is not None, "has_messages": repair.has_messages()}
+            return {"offset": offset, "utc": utc, "formers": formers, **state}
         if "examined" in request:
             child.examined |= {request["examined"]}
         if "expected" in request:

@@ -42,6 +42,17 @@ OUTPUT_PAUSED: Final = _of_output(
     destination_fault="is paused",
     guide="what-happens.md#the-database-loses-rows",
 )
+OUTPUT_TWIN: Final = _of_output(
+    name="output_twin",
+    message="another gateway with this one's name wants to write to the database {subject}, and holds its values",
+    step="go to the other gateway, and give it a name of its own{command}",
+    general_step="rename the other gateway",
+    ends="when that is renamed or off",
+    begins="another gateway holds its values, because it has this one's name",
+    recovery="no other gateway wants to write to the database {subject} under this one's name",
+    link=to_destination("Give the other gateway a name of its own, as its overview says."),
+    guide="fix/replace-gateway.md#two-gateways-with-one-name",
+)
 OUTPUT_UPKEEP: Final = _of_output(
     name="output_upkeep",
     delay_s=6 * 3600,  # a dump holds its locks for long

@@ -57,7 +57,7 @@ async def outputs(monkeypatch, tmp_path):
     context.recorder.lost_rows.waiting_since.return_value = 0
     context.recorder.lost_rows.former_filters.return_value = []
     context.turn.router.port(ResendPort).next_offset.return_value = 100
-    context.turn.router.port(ResendPort).progress_of.return_value.unsettled_from = 90
+    context.turn.router.port(ResendPort).progress_of.return_value.configure_mock(unsettled_from=90, count=0)
     context.service.return_value.job_of.return_value = None
     context.turn.now = context.utc = Mock(return_value=0)
     outputs = Outputs(context, settings)

@@ -428,6 +428,7 @@ CASES = {
             }
         ]
     ),
+    "output_twin": status(outputs=[OUTPUT | {"state": "connected", "has_twin": True}]),
     "output_upkeep": status(outputs=[OUTPUT | {"state": "connected", "assurance": {"warning": "it cannot delete"}}]),
     "output_repaired": status(outputs=[OUTPUT | {"state": "connected", "repaired": "5 messages"}]),
     "input_tags_failing": status(inputs=[INPUT | {"failed_tags": 1, "tags": 2, "failures": {"a": "refused"}}]),
