@@ -24,7 +24,7 @@ _opened: ContextVar[contextlib.ExitStack] = ContextVar("what the end of the proc
 def virtual_outputs(open_connections=database_types.open_connections):
     """An output cannot report during a skip, so its silence does not count."""
 
-    def open_database(row, gateway_name):
+    def open_database(row, gateway_name, _data_dir):
         return [_closed_at_end(connection) for connection in open_connections(row, gateway_name)]
 
     with (
