@@ -51,6 +51,7 @@ class DeclaredMachines:
         self._inputs = inputs
         self._of_input: dict[str, DeclaredMachine] = {}
         by_name, by_topic = {row.name: row for row in inputs}, {row.topic: row for row in inputs}
+        sources = [rule for rule in sources if not rule.is_answer]
         unlinked = [rule for rule in sources if not rule.has_link]
         candidates = [
             *((rule, by_name.get(rule.input)) for rule in sources),

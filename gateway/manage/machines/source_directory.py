@@ -191,7 +191,7 @@ class _Directory:
             self._claim(source, row.topic)
         self._claims = owners_of(settings, (), dict.fromkeys(accounts.devices, acl.DEVICE))
         self._by_declaration: dict[str, SourceSummary] = {}
-        for rule in settings.source:
+        for rule, _ in self._declared:
             if rule.has_topics or not rule.seen_as:
                 self._add_declaration(rule)
 

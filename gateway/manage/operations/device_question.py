@@ -8,7 +8,7 @@ from gateway.common.base.destinations import output_id, output_name
 from gateway.common.base.value_options import NONE, with_hints
 from gateway.common.control import commands
 from gateway.common.errors import RefusedError, UsageError
-from gateway.common.settings.groups.source import SourceRules, name_for
+from gateway.common.settings.groups.source import ANSWER_PREFIX, SourceRules, name_for
 from gateway.common.settings.row_kinds import table_of
 from gateway.common.status.history import OFF
 from gateway.manage.delivery.destination_names import label_of
@@ -121,5 +121,5 @@ def _store(gateway: Gateway, topic: str, device_field: str) -> None:
         present = table_of(SourceRules().show_row(rule)).get("values") or {}
         sources.set_.run(gateway, {"name": rule.name, "values": present | values})
     else:
-        name = name_for(topic, {rule.name for rule in rules})
+        name = name_for(ANSWER_PREFIX + topic, {rule.name for rule in rules})
         sources.add.run(gateway, {"name": name, "topic": topic, "values": values})

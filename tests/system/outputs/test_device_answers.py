@@ -123,3 +123,26 @@ def test_influxdb_keeps_the_points_between_the_deleted_ones(site, shared_databas
     influx.write(f"history_values,gateway=g,topic={TOPIC},metric=t value=77,quality=192i {between_ns}")
     answer(site, "several")
     assert stored(influx) == as_several(range(10)) + Counter([("t", 77)])
+
+
+def machines(postgres):
+    return set(postgres.query("SELECT source, machine FROM forebay_values_named"))
+
+
+@pytest.mark.parametrize("declaration", ["", "--topic 'plant/#'"], ids=["a client", "a source"])
+def test_an_answer_leaves_the_topic_with_its_machine(site, postgres, declaration):
+    site.add_output(postgres)
+    if declaration:
+        site.run(f"source add plc {declaration} --silence never")
+    send(site, range(4))
+    send(site, range(4), "plant/other")
+    site.drains()
+    named = {(TOPIC, "plc"), ("plant/other", "plc")}
+    site.until(lambda: machines(postgres) == named, "the database has the machine")
+    labels = "SELECT DISTINCT label FROM forebay_values_named"
+    for devices in ("several", "one"):
+        answer(site, devices)
+        site.run(f"source set plc --label {devices}")
+        site.until(lambda label=devices: postgres.query(labels) == [(label,)], "both topics have the label")
+        assert machines(postgres) == named
+        assert not [source for source in site.json("source list")["all"] if "ovens" in source["name"]]

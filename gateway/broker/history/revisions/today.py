@@ -40,8 +40,8 @@ class Today:
         for row in settings.source:
             for part in row.parts_with_later:  # several sources may have one filter
                 filter = part.filter
-                self.names.setdefault(filter, row.name)
-                self._rows.setdefault(filter, row)
+                if filter not in self._rows or self._rows[filter].is_answer:
+                    self.names[filter], self._rows[filter] = row.name, row
                 self.filters.setdefault(row.name, []).append(filter)
                 options[filter] = combined(options.get(filter, DEFAULTS), row.values or DEFAULTS)
                 self.tags[filter] = self.tags.get(filter) or texts.add_tags(*row.table_of(part))
