@@ -5,7 +5,8 @@ At this point, a value without a time of its own has the time 0.
 
 from typing import Final
 
-from gateway.common.base.hints import SENDER, Hints
+from gateway.common.base.clock_steps import NO_STEPS, Steps, corrected
+from gateway.common.base.hints import SENDER, Hints, unpack_hints
 from gateway.common.base.stamp import iso8601
 from gateway.common.base.value_options import NONE, Options
 from gateway.values.json_fields import is_envelope
@@ -13,16 +14,29 @@ from gateway.values.model import BAD, GOOD, UNCERTAIN, Result, Value, joined
 
 DEVICE_TIME: Final = "device_time"  # the series that keeps a time which is in doubt
 END_REMARK: Final = "the device no longer sends this series"
+TIME_REMARK: Final = "the gateway cannot tell what the device's time means"
 _PREFIX_CHARS_MAX: Final = 128
 
 
 def follows_clock(options: Options) -> bool:
-    """Tell whether the options leave a device's times to the hints."""
+    """Tell whether the options leave a time without a zone to the hints."""
     return not (options.arrival_time or options.time_field or options.time_zone)
 
 
+def clock_steps_of(options: Options) -> Steps:
+    """Return the correction of a message's times, unless an option replaces it."""
+    hints = unpack_hints(options.hints)
+    return hints.clock_steps if _corrects(hints, options) else NO_STEPS
+
+
+def _corrects(hints: Hints, options: Options) -> bool:
+    return follows_clock(options) if hints.is_clock_relative else not options.own_times
+
+
 def apply_hints(result: Result, hints: Hints, arrived: int, options: Options) -> None:
-    if follows_clock(options) and arrived:
+    if hints.late is None and _corrects(hints, options):
+        _correct(result, hints)
+    elif follows_clock(options) and arrived:
         _redate(result, hints, arrived)
     if not options.device_field:
         _set_apart(result, hints)
@@ -61,16 +75,30 @@ def _redate(result: Result, hints: Hints, arrived: int) -> None:
     if late is None or not result.values:
         return
     newest = result.newest_time
-    if hints.is_time_unsure and newest and all(value.name != DEVICE_TIME for value in result.values):
-        spelling = result.unplaced_times.get(newest) or iso8601(newest)
-        result.add(Value(DEVICE_TIME, spelling, newest, GOOD, ""))
+    _keep_unsure_time(result, hints)
     for value in result.values:
         if value.time or not newest:
             value.time = redated(value.time, newest, arrived, late)
             value.from_device = value.time != 0
             if hints.is_time_unsure:
-                value.lower(UNCERTAIN, "the gateway cannot yet tell what the device's time means")
+                value.lower(UNCERTAIN, TIME_REMARK)
     result.has_relative_times = True
+
+
+def _correct(result: Result, hints: Hints) -> None:
+    if len(hints.clock_steps) > 0:
+        _keep_unsure_time(result, hints)
+    for value in result.values:
+        if value.time:
+            value.time = max(corrected(value.time, hints.clock_steps), 1)
+            if hints.is_time_unsure:
+                value.lower(UNCERTAIN, TIME_REMARK)
+
+
+def _keep_unsure_time(result: Result, hints: Hints) -> None:
+    newest = result.newest_time
+    if hints.is_time_unsure and newest and all(value.name != DEVICE_TIME for value in result.values):
+        result.add(Value(DEVICE_TIME, result.unplaced_times.get(newest) or iso8601(newest), newest, GOOD, ""))
 
 
 def labels_in(values: list[Value], apart_by: str) -> dict[int, Value]:

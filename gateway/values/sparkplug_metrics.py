@@ -9,16 +9,19 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.common.base.decoded_topics import metric_levels
+from gateway.common.base.hints import unpack_hints
 from gateway.common.base.series_ends import ELEMENT
 from gateway.common.base.value_options import Options
 from gateway.values import decoded
 from gateway.values.field_points import number_frame, whole_frame
 from gateway.values.forms import PART_CHARS, cached_series_of, fields_of, series_of
+from gateway.values.hinted import TIME_REMARK
 from gateway.values.line_writer import Frame, LineWriter, spelled
 from gateway.values.model import (
     GOOD,
     NAME_CHARS_MAX,
     STEP_WORK,
+    UNCERTAIN,
     VALUES_MAX,
     FrameTagging,
     Result,
@@ -258,7 +261,7 @@ class UsualReader(SteppedReading):
         self._payload = payload
         self._cursor = Cursor(payload)
         self._definitions = definitions
-        self._clock = Clock(arrived, synchronised, options, self.result)
+        self._clock = node_clock(arrived, synchronised, options, self.result)
         self._uses_arrival = options.arrival_time
         self._default_timestamp: i64 = received
         self._is_walked: bool = False
@@ -299,6 +302,7 @@ class UsualReader(SteppedReading):
                 checked = timestamp
                 instant = self._clock.checked(timestamp)
             self.result.add(_value(cursor, definition, self._definitions.layout, self._clock.time_for(instant)))
+            _doubt_time(self.result.values[-1], self._clock)
             if self.result.work >= until:
                 return False
         return True
@@ -367,13 +371,27 @@ class UsualReader(SteppedReading):
             if timestamp != checked:
                 checked = timestamp
                 time = self._clock.arrived if self._uses_arrival else self._clock.checked(timestamp)
-                if time <= 0:
+                if time <= 0 or self._clock.is_unsure:
                     raise UnusualError()
             name_chars += len(definition.name) + len(definition.unit)
             if name_chars > _AT_ONCE_NAME_CHARS_MAX:
                 raise UnusualError()
             samples.append(_Sample(cursor, definition, self._definitions.layout, time))
         return samples
+
+
+def node_clock(arrived: int, synchronised: bool, options: Options, result: Result) -> Clock:
+    """Return the clock for a node's message, with the correction that its hints have."""
+    clock = Clock(arrived, synchronised, options, result)
+    if len(options.hints) > 0 and not options.own_times:
+        hints = unpack_hints(options.hints)
+        clock.steps, clock.is_unsure = hints.clock_steps, hints.is_time_unsure
+    return clock
+
+
+def _doubt_time(value: Value, clock: Clock) -> None:
+    if clock.is_unsure and value.from_device:
+        value.lower(UNCERTAIN, TIME_REMARK)
 
 
 def _plain_number(cursor: Cursor, definition: Definition) -> str:
@@ -471,6 +489,7 @@ def read_rows(rows: list[dict[str, object]], layout: Layout, clock: Clock, resul
         if _has_elements(str(row["datatype"])) and row["historical"] is not True:
             result.wholes[metric] = time if isinstance(time := row["timestamp"], int) else 0
         for value in result.values[first:]:
+            _doubt_time(value, clock)
             value.topic = topic
             value.series = series_of(topic, value.name)
             value.historical = row["historical"] is True

@@ -13,6 +13,7 @@ from gateway.broker.core.routing.history_intake import note_unqueued
 from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.lives import current_births, death_of
 from gateway.broker.features.conversion.array_elements import Vanished
+from gateway.broker.features.conversion.node_clocks import stored_hints
 from gateway.broker.features.conversion.receivers import leads_to_gateway, receiver_of_own_rows
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.tied_series import tie_source
@@ -45,7 +46,9 @@ class SeriesPort:
         for source in core.nodes.sources.values():
             if source.births and is_wanted(source.topic):
                 birth = source.births[-1]
-                found.append(_kept(source.topic, birth.payload, birth.offset, birth.ingested_utc, False))
+                message = _kept(source.topic, birth.payload, birth.offset, birth.ingested_utc, False)
+                message.add_property(encode_hints(stored_hints(core, source.node)))
+                found.append(message)
         lines = conversion_of(core).line_series
         return [message for message in found if not lines.is_read_by_lines(message.topic.decode(errors="replace"))]
 
@@ -75,9 +78,10 @@ class SeriesPort:
             if births and not node.is_born_in_this_run and not node.is_online():
                 utc_ms = away_since(node.key)
                 lead_ms = node.birth_timestamp - births[0].birth.ingested_utc
-                node_ms = utc_ms + lead_ms if node.birth_timestamp > 0 else 0
+                node.note_clock_hints(stored_hints(self._core, node))
+                node_ms = self._core.converter.node_time(node, utc_ms + lead_ms) if node.birth_timestamp > 0 else 0
                 topic = f"{SPARKPLUG}{node.group}/NDEATH/{node.edge}"
-                deaths.append(death_of(self._core, topic, births, utc_ms, node_ms))
+                deaths.append(death_of(self._core, node, topic, births, utc_ms, node_ms))
         return deaths
 
     def left_out_devices(self, birth_topic: str, epoch: int, utc_ms: int, node_ms: int) -> list[Life]:
@@ -91,7 +95,7 @@ class SeriesPort:
             has_earlier_birth = len(own.births) > 0 and own.births[-1].ingested_utc <= utc_ms
             if device and has_earlier_birth and int(own.heard_in) < epoch:
                 topic = f"{SPARKPLUG}{node.group}/DDEATH/{node.edge}/{device}"
-                deaths.append(death_of(self._core, topic, current_births(node, device), utc_ms, node_ms))
+                deaths.append(death_of(self._core, node, topic, current_births(node, device), utc_ms, node_ms))
         return deaths
 
     def uplinks_to_gateways(self) -> list[str]:

@@ -12,9 +12,11 @@ from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
 from gateway.broker.history.index import NUMBER_MAX
 from gateway.broker.history.revisions.line_rules import rules_of_line
 from gateway.common.base.carried_decisions import hints_in, rules_in
+from gateway.common.base.clock_steps import NO_STEPS, corrected
 from gateway.common.base.limits import Collector
 from gateway.common.base.topics import matches
 from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, SourceOptions, with_hints
+from gateway.values.hinted import clock_steps_of
 from gateway.values.model import Value
 from gateway.values.reader import Reading
 from gateway.values.sparkplug_wire import UnusualError, timestamps_in
@@ -49,7 +51,9 @@ class OwnTimes:
     def of(self, message: Message) -> set[int]:
         """Return UTC ms. A value without a time of its own adds none."""
         if has_metrics(message) and not bare_topic(message).startswith(("spBv1.0/STATE/", "STATE/")):
-            return {time for time in _of_sparkplug(message.payload) if 0 < time < NUMBER_MAX}
+            steps = clock_steps_of(self._options_for(message)) if hints_in(message.props) else NO_STEPS
+            times = [corrected(time, steps) for time in _of_sparkplug(message.payload) if time > 0]
+            return {time for time in times if 0 < time < NUMBER_MAX}
         payload = message.payload
         has_no_date = _FLAT_OBJECT.fullmatch(payload) and not _PART_OF_DATE.search(payload)
         if has_no_date and self._options_for(message) == DEFAULTS:  # this costs far less than reading it

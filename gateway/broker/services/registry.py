@@ -147,7 +147,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     ),
     Registration(
         "hints",
-        "gateway.broker.services.hint_memory:HintMemory",
+        "gateway.broker.services.site_zone:SiteZone",
         lambda settings: settings.output or settings.uplink or settings.collector or settings.mapping,
     ),
     Registration("backlog", "gateway.broker.services.backlog.service:BacklogRecorder", lambda settings: True),
@@ -162,6 +162,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
             commands.health,
             commands.surveyed,
             commands.device_question,
+            commands.clock_error,
             *_SOURCE_COMMANDS,
         ),
     ),

@@ -14,7 +14,7 @@ from gateway.common.util.units import rate
 from gateway.common.util.working_hours import ALWAYS
 from gateway.manage.delivery.report_events import by_event, cause_text
 from gateway.manage.doctor.stopped_fields import what_stopped
-from gateway.manage.operations.sources import ShownSource
+from gateway.manage.operations.sources import ShownSource, clock_text
 
 LINES_MAX: Final = 10  # of one kind; --json has all
 
@@ -79,6 +79,8 @@ def detail_rows(source: ShownSource) -> Iterator[tuple[str, str]]:
     yield "topics", topics_text(source["topics"], LINES_MAX) or "none yet"
     if source["uncollected"]:
         yield "not collected", topics_text(source["uncollected"], LINES_MAX)
+    if clock := clock_text(source.get("clock")):
+        yield "clock", clock
     for field in source["stopped_fields"][:LINES_MAX]:
         yield "stopped", what_stopped(field)
     yield "destinations", ", ".join(source["destinations"]) or "none"

@@ -10,11 +10,15 @@ from typing import Final, final
 
 from mypy_extensions import mypyc_attr
 
+from gateway.common.base.clock_steps import NO_STEPS, Steps
+
 NONE_NEEDED: Final = b"{}"  # tells a client that the gateway follows the topic, and has decided on no hint
 SENDER: Final = "the sender"  # as ``unsure_label``: the topic belongs to another machine
 _CACHED_MAX: Final = 1024
 _CACHED_BYTES_MAX: Final = 1024
 _LATE_MS_MAX: Final = 1_000_000_000_000
+_TIME_MAX: Final = 100_000_000_000_000
+_STEPS_MAX: Final = 16
 _NO_NAMES: Final[list[str]] = []  # shared, and never changed
 
 
@@ -38,6 +42,8 @@ class Hints:
         self.ended: list[str] = _NO_NAMES  # series that get a bad null
         # When they were taken
         self.late: int | None = None  # the newest reading was taken so many ms before the arrival
+        self.clock_steps: Steps = NO_STEPS  # correct the device's times
+        self.is_clock_relative: bool = False  # they apply to times without a zone, unless an option gives the zone
         self.is_time_unsure: bool = False
         self.is_will: bool = False
         self.waited: int = 0  # ms in the queue of a gateway that is not admitted
@@ -55,8 +61,8 @@ class Hints:
 
     def pack(self) -> bytes:
         """Return b"" if there is no hint."""
-        has_lists = len(self.code_fields) + len(self.words) + len(self.hex_codes) > 0
-        if self.is_passing() or has_lists or self.late is not None or self.waited > 0:
+        has_lists = len(self.code_fields) + len(self.words) + len(self.hex_codes) + len(self.clock_steps) > 0
+        if self.is_passing() or has_lists or self.is_clock_relative or self.late is not None or self.waited > 0:
             return json.dumps(self._as_record(), separators=(",", ":")).encode()
         if self.login and not self.apart_by:  # logins take turns at each message, and ``json`` is slow
             return f'{{"login":{encode_basestring_ascii(self.login)}}}'.encode()
@@ -80,6 +86,8 @@ class Hints:
             "hex": self.hex_codes,
             "counts": self.counts,
             "ended": self.ended,
+            "clock": self.clock_steps,
+            "relative": self.is_clock_relative,
             "when": self.is_time_unsure,
             "will": self.is_will,
             "waited": self.waited,
@@ -96,7 +104,8 @@ class Hints:
         has_same_names = self.apart_by == other.apart_by and self.login == other.login
         has_same_codes = self.code_fields == other.code_fields and self.hex_codes == other.hex_codes
         has_same_time = self.late == other.late and self.waited == other.waited
-        return has_same_names and has_same_time and has_same_codes and self.words == other.words
+        has_same_clock = self.clock_steps == other.clock_steps and self.is_clock_relative == other.is_clock_relative
+        return has_same_names and has_same_time and has_same_clock and has_same_codes and self.words == other.words
 
 
 NO_HINTS: Final = Hints()
@@ -118,11 +127,11 @@ def unpack_hints(packed: bytes) -> Hints:
     return hints
 
 
-def without_lateness(packed: bytes) -> bytes:
+def without_times(packed: bytes) -> bytes:
     rest = _undated.get(packed)
     if rest is None:
         hints = _parsed(packed)
-        hints.late = None
+        hints.late, hints.clock_steps = None, NO_STEPS
         rest = hints.pack()
         if len(_undated) >= _CACHED_MAX:
             _undated.clear()
@@ -155,6 +164,8 @@ def _parsed(packed: bytes) -> Hints:
     hints.hex_codes = _names(record.get("hex"))
     hints.counts = _names(record.get("counts"))
     hints.ended = _names(record.get("ended"))
+    hints.clock_steps = _steps(record.get("clock"))
+    hints.is_clock_relative = record.get("relative") is True
     hints.is_time_unsure = record.get("when") is True
     hints.is_will = record.get("will") is True
     waited = record.get("waited")
@@ -169,6 +180,12 @@ def _parsed(packed: bytes) -> Hints:
 def _text(given: object) -> str:
     """JSON can spell half of a surrogate pair, which no row could hold."""
     return given.encode(errors="replace").decode() if isinstance(given, str) else ""
+
+
+def _steps(given: object) -> Steps:
+    pairs = [pair for pair in given if isinstance(pair, list) and len(pair) == 2] if isinstance(given, list) else []
+    is_valid = all(type(number) is int and abs(number) < _TIME_MAX for pair in pairs for number in pair)
+    return tuple([(pair[0], pair[1]) for pair in pairs[:_STEPS_MAX]]) if is_valid else NO_STEPS
 
 
 def _names(given: object) -> list[str]:

@@ -34,7 +34,15 @@ lazy from gateway.common.status.outputs import LastRun, Writing
 lazy from gateway.common.status.process import Bans
 lazy from gateway.common.status.resend import CountPeriod, Resend, UnnamedRun
 lazy from gateway.common.status.sessions import AbandonedRow, EditProgress, QueueExtent, SessionRow
-lazy from gateway.common.status.sources import CurrentMessage, ForeignSender, OwnedTopic, Removals, SourceFacts, Visit
+lazy from gateway.common.status.sources import (
+    ClockError,
+    CurrentMessage,
+    ForeignSender,
+    OwnedTopic,
+    Removals,
+    SourceFacts,
+    Visit,
+)
 lazy from gateway.common.status.sparkplug import NodeMessages, NodeRow
 lazy from gateway.common.status.uplinks import ListedUplink, UplinkStatus
 
@@ -316,6 +324,11 @@ def resend(
 @command
 def resend_answered(*, topic: str) -> Resend | None:
     """Begin to correct all rows of a topic by today's device field. Return None if no output takes the topic."""
+
+
+@command
+def clock_error(*, filters: list[str]) -> ClockError | None:
+    """Return the greatest error among the clocks of these topics."""
 
 
 @command

@@ -108,7 +108,13 @@ class StoppedField(TypedDict):
     source: NotRequired[str]
 
 
+class ClockError(TypedDict):
+    ahead_ms: int  # the device's time less the gateway's
+    is_corrected: bool  # otherwise the gateway's own clock is unconfirmed
+
+
 class SourceDetails(SourceSummary):
+    clock: ClockError | None
     stopped_fields: list[StoppedField]
     destinations: list[str]  # labels, such as "database history"
     delivers_to: list[NamedDestination]  # the same destinations, for programs

@@ -83,3 +83,8 @@ def rate(per_second: float) -> str:
     if 0 < per_second < 0.05:
         return "< 0.1"
     return f"{per_second:.1f}" if 0 < per_second < 9.95 else count(per_second)
+
+
+def ahead_or_behind(ahead_ms: int) -> str:
+    """Compare a clock with another one, which the sentence names next."""
+    return f"{span(abs(ahead_ms))} {'ahead of' if ahead_ms > 0 else 'behind'}"

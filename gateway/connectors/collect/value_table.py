@@ -18,10 +18,11 @@ from gateway.common.base.value_options import DEFAULTS, NO_SOURCES, Options, Sou
 from gateway.common.util.safe_csv import utc_text
 from gateway.connectors.collect.output import Row
 from gateway.values.forms import metric_of
-from gateway.values.model import BAD, Result, Value
+from gateway.values.hinted import TIME_REMARK
+from gateway.values.model import BAD, GOOD, UNCERTAIN, Result, Value
 from gateway.values.reader import read
+from gateway.values.sparkplug_metrics import node_clock
 from gateway.values.tags import Tagging, tagged_values
-from gateway.values.times import Clock
 from gateway.values.watch.arrival import Arrival
 from gateway.values.watch.topics import Watch
 from sparkplug._cache.interpreter import BIRTHS, DEATHS
@@ -139,7 +140,7 @@ class ValueTable:
         values = [row | {"note": ""} for row in found.rows]
         if topic.type not in COMMANDS:
             rules = self._rules(entry)
-            if self._rules_of is not None:
+            if self._rules_of is not None or entry.hints:
                 _date_as_delivered(values, entry, rules.options)
             if rules.tags is not None:
                 values = _tagged_metrics(rules.tags, values)
@@ -226,15 +227,21 @@ def _tagged_metrics(tags: TopicTags, metrics: list[Values]) -> list[Values]:
 
 
 def _date_as_delivered(values: list[Values], entry: Entry, options: Options) -> None:
-    """Give the arrival time to Sparkplug values whose own time is ignored or not believable, and note that time."""
+    """Correct the times of Sparkplug values, or replace them by the arrival, and note the node's own."""
     if not entry.arrived:
         return
-    clock = Clock(entry.arrived, entry.clock == "synchronised", options, Result())
+    clock = node_clock(entry.arrived, entry.clock == "synchronised", with_hints(options, entry.hints or b""), Result())
     for value in values:
         own_time = value["timestamp"]
-        if own_time and own_time != entry.arrived and not clock.time_for(clock.checked(own_time)):
-            value["timestamp"] = entry.arrived
-            value["note"] = f"dated by its arrival; the node's time was {utc_text(own_time)}"
+        if not own_time or own_time == entry.arrived:
+            continue
+        time = clock.time_for(clock.checked(own_time))
+        if time != own_time:
+            value["timestamp"] = time or entry.arrived
+            dated = "corrected by its clock's offset" if time else "dated by its arrival"
+            value["note"] = f"{dated}; the node's time was {utc_text(own_time)}"
+        if time and clock.is_unsure and value["quality"] == GOOD:
+            value["quality"], value["note"] = UNCERTAIN, value["note"] or TIME_REMARK
 
 
 def _unnamed(entry: Entry) -> Unnamed:

@@ -6,9 +6,9 @@ tried once in LEARNING_PRICE messages. Only one plan is learned at a time, in on
 
 from typing import Final, final
 
-from gateway.common.base.hints import unpack_hints, without_lateness
+from gateway.common.base.hints import unpack_hints, without_times
 from gateway.common.base.value_options import Options, with_hints
-from gateway.values.hinted import follows_clock
+from gateway.values.hinted import clock_steps_of, follows_clock
 from gateway.values.model import SteppedReading
 from gateway.values.plans.learning import Learner, may_have_plan
 from gateway.values.plans.plan import PayloadPlan
@@ -62,11 +62,13 @@ class Plans:
         """Begin to read a plain message, by a plan if one matches. Such a result has no ``shape`` and no doubts."""
         known = self._topic(topic) if may_have_plan(payload, arrived, options) else None
         if known is not None:
-            late = unpack_hints(options.hints).late  # it differs between messages, so it is no part of a plan
-            planned = options if late is None else with_hints(options, without_lateness(options.hints))
+            late = unpack_hints(options.hints).late  # these differ between messages, so they are no part of a plan
+            steps = clock_steps_of(options)
+            planned = with_hints(options, without_times(options.hints)) if late is not None or steps else options
             for kept in known.plans:
                 match = kept.plan.match(payload, arrived, synchronised, planned)
                 if match is not None and (late is None or not follows_clock(options) or match.redate(late)):
+                    match.correct(steps)
                     kept.patience = min(kept.patience + _MATCH_EARNS, PATIENCE)
                     known.credit = min(known.credit + _MATCH_EARNS, _CREDIT_MAX)
                     return match

@@ -21,6 +21,10 @@ class Arrival:
         self.login: str = ""  # "" if it is not known
         self.is_retained: bool = False
         self.is_will: bool = False
+        self.is_retransmitted: bool = False  # so its arrival says nothing about its clock
+        self.is_own: bool = False  # an input has dated it
+        self.is_confirmed: bool = is_synchronised  # the gateway's clock is known to be right
+        self.witness_error_ms: int = 0  # otherwise, by how much another clock differs from it; 0 = unknown
         self.awaits_clock: bool = False  # the gateway's clock is not set yet
         self._before: list[Value] | None = None
 

@@ -1,113 +1,139 @@
-"""Find out when a message's readings were taken, if its own time cannot simply be believed.
+"""Find the clock that dates a plain message, and turn its verdict into hints. values/clocks has the rule.
 
-That concerns a time without a zone, a date in a field such as "created_at", a clock that is ahead, and an uptime.
-A past time with a zone is believed. ``clocks`` learns how a device's clock relates to the gateway's.
+A time with a zone is corrected by its clock's steps. A time without one, a date in a field such as "created_at", and
+the time of a clock that was never set mean something only beside the arrivals, so they are *relative*.
 """
 
 from typing import Final, final
 
+from gateway.common.base.clock_steps import corrected
 from gateway.common.base.hints import Hints
 from gateway.common.base.stamp import DAY_MS
 from gateway.common.base.value_options import DEFAULTS
+from gateway.values.clocks.device_clock import Dating, DeviceClock
+from gateway.values.clocks.offsets import FEW_MS, is_device_at_fault
+from gateway.values.hinted import follows_clock
 from gateway.values.model import Result
 from gateway.values.times import FUTURE_MS, PAST_MS, Clock
-from gateway.values.watch.clocks import TOLERANCE_MS, DeviceClock
-from gateway.values.watch.memory import NO_ROOM, Memory
+from gateway.values.watch.arrival import Arrival
+from gateway.values.watch.memory import NO_ROOM, Memory, traits_of
 from gateway.values.watch.view import View
 
 _CLOCKS_MAX: Final = 256  # of one topic
-_AGREES_MS: Final = 5000  # a live device that is so near confirms the gateway's clock
+_ZONE_FIT_MS: Final = 60_000  # by which a clock may differ from the time of its zone
 _EVENT_MS: Final = 10_000  # a date field that stands for so long is the date of an event
 _STRAYS_MAX: Final = 2  # likewise one that jumps about
 _UPTIME_SAVED_MS: Final = DAY_MS // 4
 
 
 @final
-class Dating:
+class TopicDating:
     def __init__(self) -> None:
         self.site_offset: int = 0  # of the gateway's time zone, in ms
-        self._is_confirmed: bool = False  # some live device agrees with the gateway's clock
+        self.has_witness: bool = False  # a live device has agreed with the gateway's clock; the caller resets this
 
-    def follow(self, memory: Memory, view: View, hints: Hints, arrived: int, is_synchronised: bool) -> None:
+    def follow(self, memory: Memory, view: View, arrival: Arrival, hints: Hints) -> None:
         result = view.reading.result
         time = view.newest_time
         if result.uptime and not time:
             _note_uptime(memory, result.uptime)
         if time and time not in result.unplaced_times:
-            self._follow_zoned(memory, view, hints, arrived, is_synchronised)
+            self._follow_zoned(memory, view, arrival, hints)
+        elif arrival.awaits_clock or not follows_clock(arrival.options):
+            return
         elif len(result.unplaced_times) > 0:
-            self._follow_unplaced(memory, view, hints, arrived)
+            self._follow_unplaced(memory, view, arrival, hints)
         elif not memory.ignores_date_fields:
-            self._follow_date_field(memory, view, hints, arrived)
+            self._follow_date_field(memory, view, hints, arrival.arrived)
 
-    def _follow_zoned(self, memory: Memory, view: View, hints: Hints, arrived: int, is_synchronised: bool) -> None:
-        time = view.newest_time
+    def note_witness(self, clock: DeviceClock) -> None:
+        if abs(clock.pace.least_lag) <= FEW_MS and clock.pace.keeps_pace():
+            self.has_witness = True
+
+    def _follow_zoned(self, memory: Memory, view: View, arrival: Arrival, hints: Hints) -> None:
+        time, arrived, options = view.newest_time, arrival.arrived, arrival.options
         if memory.uptime and 0 <= time // 1000 - memory.uptime < DAY_MS:  # its ms pass through the dates in seconds
             _note_uptime(memory, time // 1000)
             hints.late = 0
             return
-        ahead = time - arrived
-        clock = _clock_of(memory, view, False)
-        clock.see(time, arrived)
-        if abs(ahead) <= TOLERANCE_MS and not clock.is_backlog():  # that of a clock which is ahead passes the present
-            clock.offset = 0
-        if clock.is_steady and abs(ahead) <= _AGREES_MS:
-            self._is_confirmed = True
-        is_ahead = max(ahead, clock.offset or 0) > TOLERANCE_MS
-        was_ahead = (clock.saved_offset or 0) > TOLERANCE_MS  # also before any device has confirmed this run's clock
-        clock.is_ahead_unconfirmed = is_ahead and not (is_synchronised or self._is_confirmed or was_ahead)
-        if clock.is_ahead_unconfirmed:
+        may_be_forecast = options.time_field != "" and time - arrived > FEW_MS
+        if options.own_times or may_be_forecast or view.reading.result.has_relative_times:
             return
-        if is_ahead:
-            _date_by(clock, hints)
-        if is_ahead or was_ahead:
-            memory.is_unsaved = memory.is_unsaved or clock.is_unsaved()
+        clock = _clock_of(memory, view, False)
+        clock.is_relative = False
+        if arrival.is_retransmitted or arrival.awaits_clock:
+            dating = clock.date_old(time, arrived)
+        else:
+            is_confirmed = arrival.is_confirmed or self.has_witness
+            may_correct = is_confirmed or is_device_at_fault(arrived - time, arrival.witness_error_ms)
+            dating = clock.date_new(time, arrived, may_correct)
+            if clock.may_be_frozen(arrived) and _has_changed(memory, view, arrival):
+                dating = clock.date_frozen(arrived)
+            self.note_witness(clock)
+        hints.clock_steps, hints.is_time_unsure = dating.steps, dating.is_unsure
+        memory.note_clock(clock)
 
-    def _follow_unplaced(self, memory: Memory, view: View, hints: Hints, arrived: int) -> None:
+    def _follow_unplaced(self, memory: Memory, view: View, arrival: Arrival, hints: Hints) -> None:
         """Without a hint, the reader gives these values the arrival time."""
-        times = view.reading.result.unplaced_times
+        times, arrived = view.reading.result.unplaced_times, arrival.arrived
         time = max(times)
         is_unset = not -PAST_MS <= time - arrived <= FUTURE_MS  # as after a boot
-        clock = self._seen_clock(memory, view, time, arrived, is_unset)
-        late = clock.lateness()
-        is_presumably_live = late == 0 or (late is None and is_unset and not clock.is_backlog())
-        if not is_presumably_live:
-            _date_by(clock, hints)
-        elif len(times) > 1:
+        clock = self._relative_clock(memory, view, arrived - time, arrived, is_unset)
+        dating = clock.date_new(time, arrived, True)
+        if clock.stands() and arrival.payload != memory.last_payload:
+            memory.is_unsaved = memory.is_unsaved or not clock.shows_blocks
+            clock.shows_blocks = True
+        is_presumably_live = clock.shows_blocks or (is_unset and not clock.offsets.is_measured)
+        is_live = abs(arrived - corrected(time, dating.steps)) <= FEW_MS and not dating.is_unsure
+        if is_presumably_live and not clock.pace.is_backlog():
+            hints.late = 0 if len(times) > 1 else None
+        elif not clock.offsets.is_measured:
+            hints.late, hints.is_time_unsure = 0, True
+        elif is_live and arrival.is_confirmed:  # otherwise its times must move when the gateway's clock is set
+            hints.clock_steps, hints.is_clock_relative = dating.steps, True
+        elif not _date_late(clock, dating, time, arrived, hints) and len(times) > 1:
             hints.late = 0
+        memory.note_clock(clock)
 
     def _follow_date_field(self, memory: Memory, view: View, hints: Hints, arrived: int) -> None:
         time = _time_in_date_field(memory, view, arrived)
         if not time:
             return
-        clock = self._seen_clock(memory, view, time, arrived, False)
-        late = clock.lateness()
-        if clock.stood_ms > _EVENT_MS or clock.strays > _STRAYS_MAX:
+        clock = self._relative_clock(memory, view, arrived - time, arrived, False)
+        dating = clock.date_new(time, arrived, True)
+        if clock.pace.stood_ms > _EVENT_MS or clock.pace.strays > _STRAYS_MAX:
             memory.ignores_date_fields = memory.is_unsaved = True
-        elif late or (late is None and clock.is_backlog()):
-            _date_by(clock, hints)
+        elif clock.offsets.is_measured and not clock.stands():
+            _date_late(clock, dating, time, arrived, hints)
+        elif clock.pace.is_backlog():
+            hints.late, hints.is_time_unsure = 0, True
+        memory.note_clock(clock)
 
-    def _seen_clock(self, memory: Memory, view: View, time: int, arrived: int, is_unset: bool) -> DeviceClock:
+    def _relative_clock(self, memory: Memory, view: View, lag: int, arrived: int, is_unset: bool) -> DeviceClock:
         """A first time that fits UTC, the site's zone or another clock of the topic gives the offset."""
         clock = _clock_of(memory, view, is_unset)
-        if clock.offset is None and not clock.is_backlog():
-            for offset in [0, self.site_offset, *[other.offset for other in memory.clocks.values()]]:
-                if offset is not None and abs(time - arrived - offset) <= TOLERANCE_MS:
-                    clock.offset = offset
-                    break
-        had_stood = clock.has_stood
-        clock.see(time, arrived)
-        memory.is_unsaved = memory.is_unsaved or clock.is_unsaved() or (clock.has_stood and not had_stood)
+        clock.is_relative = True
+        if not clock.offsets.is_measured and not clock.pace.is_backlog():
+            zones = [0, -self.site_offset, *[other.offsets.offset for other in memory.clocks.values()]]
+            if any(abs(lag - offset) <= _ZONE_FIT_MS for offset in zones):
+                clock.offsets.measure(lag, lag, arrived, True)
         return clock
 
 
-def _date_by(clock: DeviceClock, hints: Hints) -> None:
-    late = clock.lateness()
-    if late is None or late < 0:
-        hints.late, hints.is_time_unsure = 0, True
-    else:
-        hints.late = late
-        hints.is_time_unsure = late > TOLERANCE_MS and not clock.is_backlog()
+def _date_late(clock: DeviceClock, dating: Dating, time: int, arrived: int, hints: Hints) -> bool:
+    """Return False for a live message, which gets no hint, and so its arrival time."""
+    if -FEW_MS <= time + clock.offsets.offset - arrived <= _ZONE_FIT_MS:
+        return False
+    hints.late, hints.is_time_unsure = max(arrived - corrected(time, dating.steps), 0), dating.is_unsure
+    return True
+
+
+def _has_changed(memory: Memory, view: View, arrival: Arrival) -> bool:
+    """Tell whether a reading of the newest time differs from the last message's. A message's counter is none."""
+    before = {value.name: value.value for value in arrival.values_before(memory)}
+    readings = [value for value in view.values() if value.from_device and traits_of(value.name).is_measurement]
+    newest = max([value.time for value in readings], default=0)
+    return any(before.get(value.name, value.value) != value.value for value in readings if value.time == newest)
 
 
 def _clock_of(memory: Memory, view: View, is_unset: bool) -> DeviceClock:

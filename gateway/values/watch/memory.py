@@ -5,11 +5,11 @@ from typing import Final, final
 from mypy_extensions import i64, mypyc_attr
 
 from gateway.common.base.hints import NO_HINTS, Hints
+from gateway.values.clocks.device_clock import DeviceClock
 from gateway.values.failures import rating_in
 from gateway.values.hinted import object_of
 from gateway.values.quoted_numbers import IDENTIFIER, kind_of_texts
 from gateway.values.roles import CACHED_KEYS_MAX, words_of
-from gateway.values.watch.clocks import DeviceClock
 from gateway.values.watch.label_names import NO_LABEL, is_about_reception, kind_of
 from gateway.values.watch.turns import Identifier, Turns
 from gateway.values.watch.vague_labels import VagueLabel
@@ -22,7 +22,7 @@ ERROR_ENDING: Final = "_error"  # of a field that may come in place of its readi
 # Estimates of RAM
 _TOPIC_BYTES: Final = 850
 _SERIES_BYTES: Final = 180
-_CLOCK_BYTES: Final = 300
+_CLOCK_BYTES: Final = 700
 _LABEL_BYTES: Final = 700
 _CONTENT_BYTES: Final = 150
 _SIGHTING_BYTES: Final = 1200
@@ -159,6 +159,15 @@ class Memory:
     def note_change_of(self, label: Turns) -> None:
         if label.is_unsaved:
             label.is_unsaved, self.is_unsaved = False, True
+
+    def only_clock(self) -> DeviceClock:
+        if "" not in self.clocks:
+            self.clocks[""] = DeviceClock()
+        return self.clocks[""]
+
+    def note_clock(self, clock: DeviceClock) -> None:
+        if clock.offsets.is_unsaved:
+            clock.offsets.is_unsaved, self.is_unsaved = False, True
 
     def count_labels(self) -> None:
         """Call this after the labels have changed."""

@@ -156,16 +156,6 @@ def end_plain_series(memory: Memory, view: View, hints: Hints) -> None:
         memory.has_plain_series, memory.is_unsaved = False, True
 
 
-def take_series_as_plain(memory: Memory) -> None:
-    """Take note that the messages so far were stored without any prefix."""
-    for name, series in list(memory.series.items()):
-        series.is_ended = False
-        address = name[series.address_at :]
-        if memory.is_split() and address not in memory.series:
-            memory.add_series(address)
-    memory.has_plain_series = memory.is_unsaved = True
-
-
 def _address_of(field: Value, view: View) -> str:
     """Return the label's key, which then applies in every folder. If that would find another field, return its name."""
     key = field.name.rpartition("/")[2]

@@ -6,7 +6,7 @@ A row has what was learned, so that a restart repeats no doubt. It lacks what th
 import json
 from typing import Any, Final
 
-from gateway.values.watch.clocks import DeviceClock
+from gateway.values.clocks.device_clock import DeviceClock
 from gateway.values.watch.memory import HEX_CODES, Memory, Series
 from gateway.values.watch.turns import Identifier
 from gateway.values.watch.vague_labels import Sighting, VagueLabel
@@ -40,7 +40,6 @@ def pack_memory(memory: Memory) -> bytes:
         "no_date_field": memory.ignores_date_fields,
         "uptime": memory.uptime,
     }
-    memory.is_unsaved = False
     memory.saved_heard, memory.saved_uptime, memory.saved_series = memory.heard, memory.uptime, len(memory.series)
     return json.dumps(record, separators=(",", ":")).encode()
 
@@ -109,12 +108,18 @@ def _label_of(entry: Any) -> VagueLabel:
 
 
 def _packed_clock(clock: DeviceClock) -> list[object]:
-    clock.saved_offset = None if clock.is_ahead_unconfirmed else clock.offset
-    return [clock.saved_offset, clock.has_stood]
+    """The first entry is how far the clock is ahead, which is all that a rollback reads of the offsets."""
+    ahead = -clock.offsets.offset if clock.offsets.is_measured else None
+    return [ahead, clock.shows_blocks, clock.frozen_at, clock.is_relative, clock.offsets.as_record()]
 
 
 def _clock_of(entry: Any) -> DeviceClock:
     clock = DeviceClock()
-    clock.offset = clock.saved_offset = None if entry[0] is None else int(entry[0])
-    clock.has_stood = bool(entry[1])
+    clock.shows_blocks = bool(entry[1])
+    if len(entry) > 2:
+        clock.frozen_at, clock.is_relative = int(entry[2]), bool(entry[3])
+        clock.offsets.load(entry[4])
+    elif entry[0] is not None:
+        clock.is_relative = True  # until its next message tells
+        clock.offsets.measure(-int(entry[0]), -int(entry[0]), 0, True)
     return clock

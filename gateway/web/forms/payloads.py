@@ -25,6 +25,7 @@ SHOWN_CHARS_MAX: Final = 300
 _APPLY: Final = "apply?"  # begins the step of a button that applies options
 _LABELS: Final = {
     "arrival_time": "Ignore the device's clock",
+    "own_times": "Keep the device's times",
     "time_zone": "Device time zone",
     "decimal_comma": "Decimal comma",
     "name_field": "Name field",

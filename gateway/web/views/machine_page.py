@@ -12,6 +12,7 @@ from gateway.common.util.units import count
 from gateway.manage.delivery import queued
 from gateway.manage.delivery.report_events import by_event, cause_text
 from gateway.manage.doctor.stopped_fields import what_stopped
+from gateway.manage.operations.sources import clock_text
 from gateway.web.render import Values
 from gateway.web.views import bands, problems, timeline, times
 from gateway.web.views.destinations import Shown
@@ -71,6 +72,7 @@ def facts(source: SourceSummary, row: Row, details: SourceDetails, now: int) -> 
         ("messages", f"{row.rate}, {messages}" if row.rate else messages),
         ("destinations", "" if details["destinations"] else "none"),  # each has a band
         ("address", row.detail) if source["input"] else ("login", source["login"] or ""),
+        ("clock", clock_text(details.get("clock"))),
         ("machines", ", ".join(source.get("machines", ()))),
         *(fact for fact in row.facts if fact[0] != "topic"),  # the topics are listed anyway
     ]

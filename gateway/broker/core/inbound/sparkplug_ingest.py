@@ -30,6 +30,7 @@ from gateway.broker.core.sparkplug.forwarded import Forwarded, forwarded_of
 from gateway.broker.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
 from gateway.broker.core.sparkplug.order import JITTER_MS, LATE, LIVE
 from gateway.broker.core.sparkplug.origin import with_origin
+from gateway.common.base.carried_decisions import encode_hints, hints_in
 from gateway.common.base.ingest_properties import FOREIGN
 from gateway.mqtt.packets import Publish
 from sparkplug.aware import stamp_death
@@ -53,6 +54,7 @@ def ingest(
     if packet.retain and not packet.qos:
         retain_qos0(core, route, packet, message, now)
     was_mapped = source.node.mapped
+    core.nodes.hints = hints_in(message.props)  # only a trusted gateway's are left there
     forwarded = forwarded_of(core, connection, source, packet, message)
     if forwarded is None:
         classification = classify(core, connection, source, message.payload, message.qos, packet.dup, now)
@@ -132,6 +134,7 @@ def ingest_will(core: Core, session: Session | None, route: Route, message: Mess
     source = route.source
     if source is None or route.is_command:
         return False
+    core.nodes.hints = b""
     if core.limits.bridge_death_time and source.kind == NDEATH:
         message.payload = stamp_death(source.topic, message.payload, now + core.arrivals.offset_ms)
     classification = classify(
@@ -154,6 +157,8 @@ def ingest_will(core: Core, session: Session | None, route: Route, message: Mess
 
 def _for_queues(core: Core, message: Message, classification: i64, forwarded: Forwarded | None, now: i64) -> Message:
     copy = for_collectors(core, message, classification, now)
+    if len(core.nodes.hints) > 0:
+        copy.add_property(encode_hints(core.nodes.hints))
     if forwarded is not None:
         forwarded.complete(copy)
     return copy

@@ -17,7 +17,7 @@ from gateway.broker.core.model.backlog import Delivery
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.session import Connection, Route, Session
-from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, NodeTopic
+from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, Node, NodeTopic
 from gateway.broker.core.model.unnamed import Unnamed
 from gateway.common.base.store_batch import Snapshot
 
@@ -95,6 +95,16 @@ class Converter:
 
     def check_live_data(self, source: NodeTopic, message: Message, now: i64) -> None:
         """Note in ``Nodes.undefined`` the metrics that the node's current births lack, and set ``is_timely``."""
+
+    def date_node(
+        self, connection: Connection | None, source: NodeTopic, payload: bytes, is_live: bool, now: i64
+    ) -> bytes:
+        """Return the hints that correct the times of the birth or data in ``Nodes.scan``."""
+        return b""
+
+    def node_time(self, node: Node, timestamp: int) -> int:
+        """Correct a time as that of the node's last live message. Return 0 for a missing one."""
+        return max(timestamp, 0)
 
     def check_late_data(self, source: NodeTopic, payload: bytes) -> None:
         """Make ``Nodes.origin`` unsure if the data has an alias that its presumed birth lacks."""

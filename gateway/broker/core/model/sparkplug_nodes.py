@@ -135,6 +135,7 @@ class Node:
         self.group = group
         self.edge = edge
         self.key = group + "/" + edge
+        self.birth_topic = f"spBv1.0/{group}/NBIRTH/{edge}"
         self.connection: BaseConnection | None = None  # the open connection that sent the birth
         self.left_after: i64 = 0  # monotonic ms of the last packet on the connection that has ended
         self.unborn_connection: BaseConnection | None = None  # the connection that sent data without a birth
@@ -158,6 +159,7 @@ class Node:
         self.previous_timestamp: i64 = -1  # ``newest_timestamp`` at the end of the previous connection
         self.peak_timestamp: i64 = -1  # the highest of these since a connection had live data
         self.skew: i64 = 0  # the node's clock minus monotonic time
+        self.clock_hints: bytes = b""  # that correct the times of its last live message
         self.in_sequence: bool = False  # its last data continued the birth
         self.late_sequence = LateSequence()  # the node's own backlog, not a queue of the gateway
         self.in_doubt: bool = False  # DOUBT was reported, and nothing has resolved it yet
@@ -464,6 +466,9 @@ class Node:
     def note_heard(self, utc_ms: i64) -> None:
         self.last_heard_utc = utc_ms
 
+    def note_clock_hints(self, hints: bytes) -> None:
+        self.clock_hints = hints
+
     # A node for which the gateway publishes
 
     def claim_for_mapping(self) -> None:
@@ -653,6 +658,7 @@ class Nodes:
         # Origin of the message that was just classified; ``origin_offset`` is the offset that it refers to.
         self.origin: i64 = UNKNOWN
         self.origin_offset: i64 = 0
+        self.hints: bytes = b""  # that correct the times of that message
         # the primary host that is connected to this gateway
         self.host: BaseConnection | None = None
         self.host_bypass: bool = False  # the host gets the nodes' messages as they are published

@@ -30,7 +30,8 @@ def _note_birth(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None
     utc_ms = core.utc_at(now)
     births = current_births(source.node, "") if source.kind == DBIRTH else []
     births.append(KnownBirth(source.topic, Birth(core.log.next_offset, utc_ms, payload), False))
-    life = Life(source.topic, True, births, utc_ms, max(core.nodes.scan.timestamp, 0))
+    life = Life(source.topic, True, births, utc_ms, core.converter.node_time(source.node, core.nodes.scan.timestamp))
+    life.hints = source.node.clock_hints
     life.epoch = int(source.node.epoch)
     core.lives.add(life)
 
@@ -44,10 +45,12 @@ def _note_death(core: Core, connection: Connection | None, source: NodeTopic, no
     node_ms: i64 = max(node.newest_timestamp, 0)
     if source.kind == DDEATH and core.nodes.scan.timestamp > 0:
         node_ms = max(node_ms, core.nodes.scan.timestamp)
-    elif node_ms > 0 and not _is_relayed(connection):
+    elif node_ms > 0 and not is_relayed(connection):
         node_ms += max(alive_at - (node.dated_at or node.born_at), 0)
     births = current_births(node, source.device if source.kind == DDEATH else None)
-    core.lives.add(death_of(core, source.topic, births, core.utc_at(alive_at), node_ms))
+    core.lives.add(
+        death_of(core, node, source.topic, births, core.utc_at(alive_at), core.converter.node_time(node, node_ms))
+    )
 
 
 def note_mapped(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None:
@@ -57,12 +60,15 @@ def note_mapped(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None
         _note_birth(core, source, payload, now)
     elif source.node.is_born_in_this_run and not core.stopping:
         births = current_births(source.node, source.device if source.kind == DDEATH else None)
-        core.lives.add(death_of(core, source.topic, births, core.utc_at(now), max(core.nodes.scan.timestamp, 0)))
+        core.lives.add(
+            death_of(core, source.node, source.topic, births, core.utc_at(now), max(core.nodes.scan.timestamp, 0))
+        )
 
 
-def death_of(core: Core, topic: str, births: list[KnownBirth], utc_ms: int, node_ms: int) -> Life:
+def death_of(core: Core, node: Node, topic: str, births: list[KnownBirth], utc_ms: int, node_ms: int) -> Life:
     """The last rows are noted now, since the node may be back and sending by the time that its series are ended."""
     death = Life(topic, False, births, utc_ms, node_ms)
+    death.hints = node.clock_hints
     death.last_rows = {birth.topic: core.converter.last_row_time(birth.topic) for birth in births}
     return death
 
@@ -76,6 +82,6 @@ def current_births(node: Node, device: str | None) -> list[KnownBirth]:
     ]
 
 
-def _is_relayed(connection: Connection | None) -> bool:
-    """A death that another broker forwards may have waited there, so its arrival says nothing."""
+def is_relayed(connection: Connection | None) -> bool:
+    """A message that another broker forwards may have waited there, so its arrival says nothing."""
     return connection is not None and (connection.peer_is_broker or connection.policy.connects_out)

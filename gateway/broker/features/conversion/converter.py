@@ -12,7 +12,7 @@ from gateway.broker.core.model.line_names import NAMES_KEY, LineNames
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.provenance import Provenance
 from gateway.broker.core.model.session import Connection, Route, Session
-from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, NodeTopic
+from gateway.broker.core.model.sparkplug_nodes import Birth, KnownBirth, Node, NodeTopic
 from gateway.broker.core.model.unnamed import Unnamed
 from gateway.broker.core.sparkplug.births import keep_births_for_copy
 from gateway.broker.core.sparkplug.ingest import reserve
@@ -21,6 +21,7 @@ from gateway.broker.features.conversion import (
     continuity,
     from_gateways,
     hints,
+    node_clocks,
     plain_values,
     point_limit,
     prefixed,
@@ -32,6 +33,8 @@ from gateway.broker.features.conversion import (
 from gateway.broker.features.conversion.line_series import EARLIER_KEY
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.conversion.tied_series import tie_source
+from gateway.common.base.clock_steps import corrected
+from gateway.common.base.hints import unpack_hints
 from gateway.common.base.store_batch import Snapshot
 
 
@@ -75,7 +78,7 @@ class ValueConverter(Converter):
             self._state.line_series.note_local(route.name)
         if route.is_prefixed_sparkplug and (connection is None or not connection.stamping.is_from_gateway):
             prefixed.name_metrics(self._core, connection, route.name, b"", message)
-        begun = hints.decide_hints(self._core, connection, login, route, message, is_will, now)
+        begun = hints.decide_hints(self._core, connection, login, route, message, dup, is_will, now)
         ties.decide_ties(self._core, connection, route, message, dup, now, begun)
 
     def take_from_gateway(
@@ -109,6 +112,14 @@ class ValueConverter(Converter):
 
     def check_live_data(self, source: NodeTopic, message: Message, now: i64) -> None:
         undefined_metrics.check_live_data(self._core, source, message, now)
+
+    def date_node(
+        self, connection: Connection | None, source: NodeTopic, payload: bytes, is_live: bool, now: i64
+    ) -> bytes:
+        return node_clocks.hints_for(self._core, connection, source, payload, is_live, now)
+
+    def node_time(self, node: Node, timestamp: int) -> int:
+        return corrected(timestamp, unpack_hints(node.clock_hints).clock_steps) if timestamp > 0 else 0
 
     def check_late_data(self, source: NodeTopic, payload: bytes) -> None:
         continuity.check_aliases(self._core, source, payload)

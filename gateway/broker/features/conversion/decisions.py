@@ -49,8 +49,13 @@ def identity_properties(message: Message) -> bytes:
 def hint_properties(core: Core, connection: Connection, message: Message) -> bytes:
     """Return the hints for a gateway, or for a client. A client decides them itself unless it gets the property."""
     hints = hints_in(message.props)
-    if not hints and connection.stamping.sends_hints and conversion_of(core).watch.follows(message.topic.decode()):
-        hints = NONE_NEEDED
+    if not hints and connection.stamping.sends_hints:
+        topic = message.topic.decode()
+        source = core.nodes.sources.get(topic)
+        if source is not None:  # only the copy for the queues has its own
+            hints = source.node.clock_hints
+        elif conversion_of(core).watch.follows(topic):
+            hints = NONE_NEEDED
     return encode_hints(hints)
 
 
@@ -60,6 +65,7 @@ def sparkplug_properties(core: Core, connection: Connection, delivery: Delivery,
     session = connection.session
     to_gateway = connection.stamping.sends_decisions
     props = identity_properties(message) if to_gateway else b""
+    props += encode_hints(hints_in(message.props))
     source = core.nodes.source_of(message.topic.decode())
     unnamed = describe(core, message, arrived)
     if session is None or source is None or not unnamed.classified:

@@ -22,7 +22,6 @@ from gateway.common.base.value_options import Options, with_hints
 from gateway.values.model import SteppedReading
 from gateway.values.watch.arrival import Arrival
 
-LEARNED_KEY: Final = "hints.learned"  # in meta; see services/hint_memory.py
 _UNSENT_MAX: Final = 1000  # behind more messages, a receiver would find the reading forgotten
 _STEP_MS: Final = 1000  # a smaller change of the gateway's clock does not matter
 
@@ -68,13 +67,18 @@ def _has_prompt_receiver(route: Route) -> bool:
 
 
 def restore(core: Core, snapshot: Snapshot) -> None:
-    state = conversion_of(core)
-    state.watch.load(snapshot.bridge)
-    state.has_learned_history = bool(snapshot.meta.get(LEARNED_KEY))
+    conversion_of(core).watch.load(snapshot.bridge)
 
 
 def decide_hints(
-    core: Core, connection: Connection | None, login: str, route: Route, message: Message, is_will: bool, now: i64
+    core: Core,
+    connection: Connection | None,
+    login: str,
+    route: Route,
+    message: Message,
+    dup: bool,
+    is_will: bool,
+    now: i64,
 ) -> SteppedReading | None:
     """Return the message's reading under its hints, if one was begun. ``login`` applies without a connection."""
     if connection is not None:
@@ -92,23 +96,39 @@ def decide_hints(
     arrival.is_retained = message.retain
     arrival.is_will = is_will
     arrival.awaits_clock = core.arrivals.unset.waits_until != 0
+    arrival.is_retransmitted = dup or message.was_cut_off
+    arrival.is_own = connection is not None and connection.is_input
     state = conversion_of(core)
-    _follow_clock(core, state)
+    arrival.is_confirmed = arrival.is_synchronised or is_confirmed(core, state)
+    arrival.witness_error_ms = core.arrivals.witness_error_ms
+    follow_gateway_clock(core, state)
     hints = state.watch.hints_for(arrival)
     if connection is not None and connection.stamping.waited_ms:
         hints = with_waiting(hints, connection.stamping.waited_ms)
         arrival.last_reading = None  # it was read without that hint
     if len(hints) > 0:
         message.add_property(encode_hints(hints))
-    if len(state.watch.unsaved) > 0:
-        put_rows(core, state.watch.take_unsaved(), now)
+    save_watch(core, state, now)
     reading = arrival.last_reading
     if reading is not None and route.tie_options is None:  # otherwise the ties count it
         state.shared_readings.count(reading.result.work)
     return reading if arrival.last_hints == hints else None
 
 
-def _follow_clock(core: Core, state: ConversionState) -> None:
+def is_confirmed(core: Core, state: ConversionState) -> bool:
+    """Tell whether the gateway's clock is known to be right. The broker takes note of a new witness."""
+    if state.watch.dating.has_witness:
+        state.watch.dating.has_witness = False
+        core.arrivals.has_witness = True
+    return core.arrivals.is_confirmed or core.arrivals.has_witness or core.arrivals.state == SYNCHRONISED
+
+
+def save_watch(core: Core, state: ConversionState, now: i64) -> None:
+    if len(state.watch.unsaved) > 0:
+        put_rows(core, state.watch.take_unsaved(), now)
+
+
+def follow_gateway_clock(core: Core, state: ConversionState) -> None:
     """Tell the watch if the gateway's clock was set since the last message."""
     offset_ms: int = core.arrivals.offset_ms
     step_ms = offset_ms - state.clock_offset_ms

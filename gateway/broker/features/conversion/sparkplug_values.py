@@ -37,7 +37,7 @@ from gateway.common.base.value_options import Options
 from gateway.values.line_writer import LineWriter
 from gateway.values.model import STEP_WORK, FrameTagging, Result, SteppedReading, Value
 from gateway.values.shared_readings import BYTES_PER_WORK
-from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
+from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, node_clock, read_rows
 from gateway.values.ties.readings import TimedReading
 from gateway.values.times import Clock
 
@@ -171,7 +171,7 @@ class MetricReading(SteppedReading):
             spent = self.result.work
             self.result = Result()
             self.result.work = spent
-            clock = Clock(self._arrived, self._synchronised, self._options, self.result)
+            clock = node_clock(self._arrived, self._synchronised, self._options, self.result)
             _decode_in_full(self._core, self._session, self._message, self.layout, clock, self.result)
         for value in self.result.values:
             value.time = value.time or self._arrived

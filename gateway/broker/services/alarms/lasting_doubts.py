@@ -29,7 +29,7 @@ def question_about(result: Result, packed_hints: bytes) -> Question | None:
     if hints.is_time_unsure:
         return Question(
             "are the device's times meant to differ from the present, as in a forecast?",
-            "`--time-field FIELD` if they are; or `--arrival-time` if its clock is wrong",
+            "`--own-times` if they are; or `--arrival-time` if its clock is wrong",
         )
     for value in result.values:
         if value.quality == UNCERTAIN and value.remark in (MARKER_REMARK, IMPOSSIBLE_REMARK):

@@ -102,7 +102,16 @@ class Alarms(Service):
         conversion, bridge = turn.router.port(ConversionPort), turn.router.port(BridgePort)
         samples, watch = conversion.value_samples, conversion.watch
         self._values = ValueWatch(
-            samples, bridge, settings, active, turn.now(), marks, changes, self._machines, lambda: watch.questions
+            samples,
+            bridge,
+            settings,
+            active,
+            turn.now(),
+            marks,
+            changes,
+            self._machines,
+            lambda: watch.questions,
+            lambda: watch.wrong_clocks,
         )
         self._saved_at = self._started_at = turn.now()
         self._survey, self._survey_due = Survey(active, turn.now()), asyncio.Event()
@@ -208,6 +217,8 @@ class Alarms(Service):
                 self._values.keep_split(topic)
                 self._changed.set()
             return question
+        if name == commands.clock_error:
+            return self._values.clock_error(source_commands.texts(request, "filters"))
         if name == commands.alarms:
             return self.status()
         if name == commands.surveyed:

@@ -1,4 +1,4 @@
-"""Watch the values of each topic, in the samples that deliveries leave, and the clock of each Sparkplug node.
+"""Watch the values of each topic, in the samples that deliveries leave.
 
 Times are monotonic ms, unless they are UTC.
 """
@@ -8,9 +8,8 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import chain, islice
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
-from gateway.broker.core.model.sparkplug_nodes import Node
 from gateway.broker.core.model.traffic import source_name
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.machines.identity import Machines
@@ -21,24 +20,21 @@ from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found, Key, Problem, argument
 from gateway.common.settings.groups.source import SourceRule, name_for
 from gateway.common.settings.table import Settings
+from gateway.common.status.sources import ClockError
 from gateway.common.util.safe_csv import utc_text
-from gateway.common.util.units import span
+from gateway.common.util.units import ahead_or_behind
+from gateway.values.clocks.device_clock import DeviceClock
 from gateway.values.model import GOOD, STEP_WORK, Result
 from gateway.values.reader import Reading
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Failure, Sample, Samples
 
 IN_A_ROW: Final = 3  # fewer odd messages are no change of the device
 LOST_MS: Final = 900_000  # for which a single unreadable message is a problem
-CLOCK_MS_MAX: Final = 300_000
-ON_TIME_MS: Final = 10_000  # between two judgements of a node whose clock is right
-STEADY_MS: Final = 10_000  # by which the lag of a wrong clock may vary; that of an upload of history shrinks
-LAGGING_MS: Final = 60_000  # for which a lag must be steady
+STEP_MS: Final = 10_000  # by which the gateway's clock was set back, if a sample seems so new
 ACCEPTED_MS: Final = 7 * 86_400_000  # after which a change counts as intended
-BLOCKS_MS: Final = (600_000, 900_000, 1_800_000, 3_600_000)  # a meter may date its values by the start of one
 ALARMED_MS: Final = 1000 * catalogue.PAYLOAD_UNREADABLE.delay_s
 NUMBERS_MAX: Final = 200  # names that are remembered of one topic
 ALL_NUMBERS: Final = 100_000  # many topics share so many
-ON_TIME_READINGS_MAX: Final = 4  # that are remembered of a message whose time is right
 ALARMS_MAX: Final = 10  # of one problem
 SIBLINGS_MIN: Final = 3  # undeclared topics below one parent, from which they share an alarm
 NAME_CHARS_MAX: Final = 200
@@ -49,25 +45,10 @@ PROBLEMS: Final = (
     catalogue.NEVER_READABLE,
     catalogue.NUMBER_BECAME_TEXT,
     catalogue.VALUES_UNCERTAIN,
-    catalogue.DEVICE_CLOCK,
-    catalogue.DEVICE_CLOCK_STOPPED,
 )
 OF_CHANGES: Final = (catalogue.PAYLOAD_UNREADABLE, catalogue.NEVER_READABLE, catalogue.NUMBER_BECAME_TEXT)
-OF_CLOCKS: Final = (catalogue.DEVICE_CLOCK, catalogue.DEVICE_CLOCK_STOPPED)
 
 type _Siblings = dict[tuple[Problem, str, str], list[Found]]  # by problem, filter and the subject that they would share
-
-
-class _Dated(NamedTuple):
-    """The device time of a message that is nearest to its arrival, in UTC."""
-
-    arrived: int
-    time: int
-    readings: dict[int, int]  # hashes of the values that have it, by name
-
-    @property
-    def ahead_ms(self) -> int:
-        return self.time - self.arrived
 
 
 @dataclass(slots=True)
@@ -87,10 +68,6 @@ class _Topic:
     doubted_at: int | None = None  # since when each sample has been in doubt
     unreadable_at: int | None = None  # since when it has been unreadable
     changed_at: int | None = None  # since when it has had a problem of OF_CHANGES, also in earlier runs
-    dated: _Dated | None = None  # the last sample
-    is_on_time: bool = False  # that sample
-    same_lag: _Dated | None = None  # the first of the samples in a row with that lag
-    same_time: _Dated | None = None  # and with that device time
     found: dict[Problem, Found] = field(default_factory=dict)
 
 
@@ -100,8 +77,8 @@ class ValueWatch:
     ``changes`` what that run has saved.
 
     ``advance`` reads the samples in rounds, and keeps each topic's findings in a ``_Topic``: a payload that is
-    unreadable, a number that has become text, a doubt that lasts, and a device clock that is wrong or has stopped.
-    ``found`` reports them, and the open ``questions`` about a topic's devices.
+    unreadable, a number that has become text, and a doubt that lasts. ``found`` reports them,
+    the open ``questions`` about a topic's devices, and the ``wrong_clocks`` that the gateway cannot correct.
     A "mark" is a checksum that remembers across a restart that a topic had values, or that a name had a number.
     """
 
@@ -116,9 +93,10 @@ class ValueWatch:
         changes: Iterable[tuple[int, int]] = (),
         machines: Callable[[], Machines] = lambda: Machines((), {}),
         questions: Callable[[], Mapping[str, str]] = dict,
+        wrong_clocks: Callable[[], Mapping[str, DeviceClock]] = dict,
     ) -> None:
         self._samples, self._bridge, self._now, self._machines = samples, bridge, now, machines
-        self._questions = questions
+        self._questions, self._wrong_clocks = questions, wrong_clocks
         self.configure(settings)
         self._topics: dict[str, _Topic] = {}
         self._inherited = [found for found in active.values() if found.problem in PROBLEMS and "topic" in found.fields]
@@ -126,8 +104,6 @@ class ValueWatch:
         self._round: Iterator[int] = iter(())
         self._earlier_marks = set(marks)  # those that no topic has taken over yet
         self._earlier_changes = dict(changes)
-        self._on_time: list[str] = []  # the topics whose clock was right when the round began
-        self._covers_right_clock: dict[str, bool] = {}  # by filter, for this round
         self.has_unsaved_marks = False
         self._reported = set(active)  # by the last call of ``found``
 
@@ -158,7 +134,8 @@ class ValueWatch:
             self._inherited = []
         single, siblings = self._cases(now)
         by_problem: dict[Problem, dict[str, Found]] = {}
-        for found in chain(single, self._with_siblings_as_one(siblings, now), self._inherited, self._asked()):
+        shared = self._with_siblings_as_one(siblings)
+        for found in chain(single, shared, self._inherited, self._asked(), self._disputed(now)):
             by_subject = by_problem.setdefault(found.problem, {})
             if len(by_subject) < ALARMS_MAX:
                 by_subject.setdefault(found.subject, found)
@@ -173,6 +150,27 @@ class ValueWatch:
             fields = {"told_by": f"the field {field}" if field else "the login", "whole_topic": topic}
             fields["command"] = f"forebay source devices {argument(topic)}"
             yield self._found(catalogue.DEVICES_IN_DOUBT, topic, fields)
+
+    def _disputed(self, now: int) -> Iterator[Found]:
+        heard_since = self._bridge.state_port.utc_ms(now) - STALE_MS
+        clocks = self._wrong_clocks().items()
+        disputed = (pair for pair in clocks if pair[1].offsets.disputed and pair[1].offsets.disputed_at > heard_since)
+        for topic, clock in islice((pair for pair in disputed if self._follows_clock(pair[0])), ALARMS_MAX):
+            yield self._found(catalogue.DEVICE_CLOCK, topic, {"difference": ahead_or_behind(clock.ahead_ms())})
+
+    def clock_error(self, filters: list[str]) -> ClockError | None:
+        """Return the greatest error among the clocks of some topics."""
+        own = [
+            clock
+            for topic, clock in self._wrong_clocks().items()
+            if any(matches(filter, topic) for filter in filters) and self._follows_clock(topic)
+        ]
+        clock = max(own, key=lambda clock: abs(clock.ahead_ms()), default=None)
+        return clock and {"ahead_ms": clock.ahead_ms(), "is_corrected": not clock.offsets.disputed}
+
+    def _follows_clock(self, topic: str) -> bool:
+        options = self._source_options.for_topic(topic)
+        return not (options.arrival_time or options.own_times)
 
     def open_question(self, topic: str) -> str | None:
         is_answered = bool(self._source_options.for_topic(topic).device_field)
@@ -201,25 +199,18 @@ class ValueWatch:
                     single.append(found)
         return single, siblings
 
-    def _with_siblings_as_one(self, siblings: _Siblings, now: int) -> Iterator[Found]:
+    def _with_siblings_as_one(self, siblings: _Siblings) -> Iterator[Found]:
         """An undeclared machine may have a topic for each tag. If its client is not known, their filter names it."""
-        on_time = self._filters_on_time(now) if any(problem in OF_CLOCKS for problem, _, _ in siblings) else set()
         shared: Counter[Problem] = Counter()
         for (problem, filter, subject), group in siblings.items():
             if shared[problem] == ALARMS_MAX:
                 continue
             is_shared = len(group) >= SIBLINGS_MIN or Key(problem.alarm, filter) in self._reported
-            if not is_shared or (problem in OF_CLOCKS and filter in on_time):  # the step would affect that topic too
+            if not is_shared:
                 yield from group
                 continue
             shared[problem] += 1
-            fields = dict(group[0].fields)
-            if problem in OF_CLOCKS:
-                fields["command"] = self._arrival_time_command(filter, None)
-            yield problem.found(subject, **fields).harmless_if(group[0].is_harmless)
-
-    def _filters_on_time(self, now: int) -> set[str]:
-        return {state.siblings for state in self._topics.values() if state.is_on_time and now - state.heard < STALE_MS}
+            yield problem.found(subject, **group[0].fields).harmless_if(group[0].is_harmless)
 
     def marks_to_save(self) -> str:
         self.has_unsaved_marks = False
@@ -235,13 +226,8 @@ class ValueWatch:
 
     def _read_all(self) -> Iterator[int]:
         """Yields the work of each step."""
-        nodes = {f"spBv1.0/{node.group}/NDATA/{node.edge}": node for node in self._bridge.nodes() if not node.mapped}
-        self._topics = {
-            topic: state for topic, state in self._topics.items() if topic in self._samples.by_topic or topic in nodes
-        }
+        self._topics = {topic: state for topic, state in self._topics.items() if topic in self._samples.by_topic}
         self._rule_of = {topic: rule for topic, rule in self._rule_of.items() if topic in self._topics}
-        self._on_time = [topic for topic, state in self._topics.items() if state.is_on_time]
-        self._covers_right_clock = {}
         for topic, first in list(self._samples.by_topic.items()):
             yield 1  # also if it has nothing new
             for sample in (first, first.latest) if first.latest is not None else (first,):
@@ -259,10 +245,6 @@ class ValueWatch:
         while self._samples.failures:
             self._note_failure(*self._samples.failures.popitem())
             yield MESSAGE_WORK
-        for topic, node in nodes.items():
-            if node.dated_at and not self._is_still_on_time(topic, node):
-                self._judge_node(topic, node)
-                yield MESSAGE_WORK
 
     def _read(self, topic: str, sample: Sample) -> Generator[int, None, Result]:
         if sample.verdict is not None:
@@ -278,7 +260,7 @@ class ValueWatch:
     def _follow_clock(self, state: _Topic) -> None:
         """After the gateway's clock was set back, new messages must not pass for resent ones."""
         utc = self._bridge.state_port.utc_ms(self._now)
-        if max(state.arrived, state.failed) > utc + STEADY_MS:
+        if max(state.arrived, state.failed) > utc + STEP_MS:
             state.arrived = state.failed = 0
 
     def _note_failure(self, topic: str, failure: Failure) -> None:
@@ -292,22 +274,6 @@ class ValueWatch:
         else:
             fields = {"cause": failure.error, "time": utc_text(failure.arrived)}
             state.lost = self._found(catalogue.PAYLOAD_LOST, topic, fields).harmless_if(True)
-
-    def _is_still_on_time(self, topic: str, node: Node) -> bool:
-        """Tell whether a node's clock is right, and was judged so a short while ago. Most nodes need no more."""
-        state = self._topics.get(topic)
-        if state is None or not state.is_on_time or self._now - state.heard >= ON_TIME_MS:
-            return False
-        return abs(int(node.newest_timestamp) - self._bridge.state_port.utc_ms(node.dated_at)) <= CLOCK_MS_MAX
-
-    def _judge_node(self, topic: str, node: Node) -> None:
-        """Judge the timestamp of its last live payload. Any new message counts as a change of its values."""
-        state = self._topics.get(topic) or self._begin(topic)
-        if state.read != (node.dated_at, 0) and not self._bridge.state_port.waits_for_clock():
-            state.read, state.heard = (node.dated_at, 0), self._now
-            dated = _Dated(self._bridge.state_port.utc_ms(node.dated_at), node.newest_timestamp, {0: node.dated_at})
-            is_ignored = self._source_options.for_topic(topic).arrival_time
-            self._note(topic, state, _clock_faults(state, None if is_ignored else dated))
 
     def _begin(self, topic: str) -> _Topic:
         state = self._topics[topic] = _Topic(self._now, value_marks.of_topic(topic), _sibling_filter(topic))
@@ -336,8 +302,6 @@ class ValueWatch:
             state.had_values = True
             fields[catalogue.NUMBER_BECAME_TEXT] = self._became_text(state, result)
             fields[catalogue.VALUES_UNCERTAIN] = self._lasting_doubt(topic, state, sample, result)
-            if not self._bridge.state_port.waits_for_clock():  # otherwise every right clock looks wrong
-                fields |= _clock_faults(state, _dated(sample, result))
         elif state.had_values and (state.errors >= IN_A_ROW or catalogue.PAYLOAD_UNREADABLE in state.found):
             fields[catalogue.PAYLOAD_UNREADABLE] = {"cause": result.error}
         elif not state.had_values and not is_accepted and self._is_never_readable(topic, state, sample):
@@ -394,7 +358,9 @@ class ValueWatch:
 
     def _lasting_doubt(self, topic: str, state: _Topic, sample: Sample, result: Result) -> dict[str, str] | None:
         question = lasting_doubts.question_about(result, sample.hints)
-        if question is None:
+        clock = self._wrong_clocks().get(topic)
+        has_own_problem = clock is not None and clock.offsets.disputed != 0
+        if question is None or has_own_problem:
             state.doubted_at = None
             return None
         if state.doubted_at is None:
@@ -424,27 +390,11 @@ class ValueWatch:
                 (rule for rule in self._rules if any(matches(filter, topic) for filter in rule.filters)), None
             )
         rule = self._rule_of[topic]
-        if problem in OF_CLOCKS:
-            fields = fields | {"command": self._arrival_time_command(topic, rule)}
         shown = topic[:NAME_CHARS_MAX]
         machines = self._machines().names_of(source_name(topic) or topic)
         if rule is not None and (len(machines) != 1 or rule.name not in self._declared):
             return problem.found(rule.name, topic=shown, **fields)
         return problem.found(machines[0] if len(machines) == 1 else shown, topic=shown, **fields)
-
-    def _arrival_time_command(self, topic: str, rule: SourceRule | None) -> str:
-        node = node_of(source_name(topic))
-        if rule is not None and rule.name in self._declared and rule.node == node:
-            if node or rule.filter == topic or not self._has_right_clock(rule.filter):
-                return f"forebay source set --arrival-time {argument(rule.name)}"
-        option = f"--node={node}" if node else f"--topic={topic}"
-        return f"forebay source add {name_for(node or topic, self._declared)} {shlex.quote(option)} --arrival-time"
-
-    def _has_right_clock(self, filter: str) -> bool:
-        """Tell whether --arrival-time for a whole source would discard the good times of one of its topics."""
-        if filter not in self._covers_right_clock:
-            self._covers_right_clock[filter] = any(matches(filter, topic) for topic in self._on_time)
-        return self._covers_right_clock[filter]
 
 
 def _example(payload: bytes) -> str:
@@ -457,63 +407,6 @@ def _example(payload: bytes) -> str:
 
 
 def _sibling_filter(topic: str) -> str:
-    """Return "" if the topic has no parent, or is a node's."""
+    """Return "" if the topic has no parent."""
     parent = topic.rpartition("/")[0]
-    return f"{parent}/+" if parent and not topic.startswith("spBv1.0/") else ""
-
-
-def _dated(sample: Sample, result: Result) -> _Dated | None:
-    times = [value.time for value in result.values if value.from_device]
-    if not times or not sample.arrived:
-        return None
-    nearest = min(times, key=lambda time: abs(time - sample.arrived))
-    is_far = abs(nearest - sample.arrived) > CLOCK_MS_MAX
-    values = result.values[:NUMBERS_MAX] if is_far else result.values[:ON_TIME_READINGS_MAX]
-    readings = {hash(value.name): hash(value.value) for value in values if value.from_device and value.time == nearest}
-    return _Dated(sample.arrived, nearest, readings)
-
-
-def _clock_faults(state: _Topic, dated: _Dated | None) -> dict[Problem, dict[str, str] | None]:
-    faults: dict[Problem, dict[str, str] | None] = {catalogue.DEVICE_CLOCK: None, catalogue.DEVICE_CLOCK_STOPPED: None}
-    state.is_on_time = dated is not None and abs(dated.ahead_ms) <= CLOCK_MS_MAX
-    if dated is None:
-        state.dated = state.same_lag = state.same_time = None
-        return faults
-    before, state.dated = state.dated, dated
-    if state.same_lag is None or abs(dated.ahead_ms - state.same_lag.ahead_ms) > STEADY_MS:
-        state.same_lag = dated
-    if state.same_time is None or dated.time != state.same_time.time:
-        state.same_time = dated
-    if state.is_on_time:
-        return faults
-    if before is None:  # an alarm of the last run goes on
-        return {}
-    has_changed = _has_changed(state.same_time.readings, dated.readings)
-    has_stood = has_changed and dated.arrived - state.same_time.arrived > CLOCK_MS_MAX and not _is_block_start(dated)
-    if has_stood or (dated.time == before.time and catalogue.DEVICE_CLOCK_STOPPED in state.found):
-        faults[catalogue.DEVICE_CLOCK_STOPPED] = {"time": utc_text(dated.time)}
-    elif _is_wrong(before, dated, state.same_lag) or catalogue.DEVICE_CLOCK in state.found:
-        direction = "ahead of" if dated.ahead_ms > 0 else "behind"
-        faults[catalogue.DEVICE_CLOCK] = {"difference": f"{span(abs(dated.ahead_ms))} {direction}"}
-    return faults
-
-
-def _is_block_start(dated: _Dated) -> bool:
-    """Tell whether the time is the start of the current quarter of an hour, or of a similar block."""
-    return any(dated.time % block_ms == 0 and 0 < -dated.ahead_ms <= block_ms + CLOCK_MS_MAX for block_ms in BLOCKS_MS)
-
-
-def _has_changed(first: dict[int, int], readings: dict[int, int]) -> bool:
-    """Tell whether a name has another value than at first, and add new names to ``first``."""
-    for name, value in readings.items():
-        if len(first) < NUMBERS_MAX:
-            first.setdefault(name, value)
-    return any(first.get(name, value) != value for name, value in readings.items())
-
-
-def _is_wrong(before: _Dated, dated: _Dated, same_lag: _Dated) -> bool:
-    """History is never ahead. An upload catches up, and a summary lags by no more than the time between two."""
-    if dated.ahead_ms > 0:
-        return before.ahead_ms > CLOCK_MS_MAX
-    is_steady = dated.arrived - same_lag.arrived >= LAGGING_MS
-    return is_steady and -dated.ahead_ms > 2 * (dated.arrived - before.arrived)
+    return f"{parent}/+" if parent else ""

@@ -27,9 +27,8 @@ QUIET_ALARMS: Final = frozenset(
         catalogue.INPUT_TAGS_FAILING,
         catalogue.INPUT_SHORTFALL,
         catalogue.INPUT_CLOCK,
-        catalogue.DEVICE_CLOCK,  # a hub repeats the last reading of a machine that is off,
-        catalogue.DEVICE_CLOCK_STOPPED,
-        catalogue.PAYLOAD_UNREADABLE,  # or sends a word such as "unavailable" in its place
+        catalogue.DEVICE_CLOCK,
+        catalogue.PAYLOAD_UNREADABLE,  # a hub sends a word such as "unavailable" for a machine that is off
         catalogue.PAYLOAD_LOST,
         catalogue.NUMBER_BECAME_TEXT,
     )

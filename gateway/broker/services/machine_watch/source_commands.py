@@ -31,7 +31,7 @@ def answer(
     if name == commands.source_facts:
         return _facts(context, added, alarms())
     if name == commands.source_topics:
-        return owned_topics(added.present_records(), _texts(request, "filters"))
+        return owned_topics(added.present_records(), texts(request, "filters"))
     if name == commands.source_visits:
         return added.owners.visits(context.utc())
     if context.turn.router.port(OutcomePort).store_fails():
@@ -43,7 +43,7 @@ def answer(
         added.rename(login, _text(request, "name"))
         return context.recorder and context.recorder.commit()
     if name == commands.source_assign:
-        _assign(context, added, login, _texts(request, "topics"), _text(request, "to"))
+        _assign(context, added, login, texts(request, "topics"), _text(request, "to"))
         return context.recorder and context.recorder.commit()
     return _retire(context, added, login, request)
 
@@ -93,9 +93,9 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
     with other sources, which stay.
     """
     router, now, is_dry_run = context.turn.router, context.turn.now(), bool(request.get("dry_run"))
-    port, name, client_ids = router.port(SourcePort), _text(request, "name"), set(_texts(request, "clients"))
+    port, name, client_ids = router.port(SourcePort), _text(request, "name"), set(texts(request, "clients"))
     learnt = list(added.known[login].topics) if login and login in added.known else []
-    given, shared = _texts(request, "topics"), index_of(_texts(request, "shared"))
+    given, shared = texts(request, "topics"), index_of(texts(request, "shared"))
     # A learnt filter stands for too many topics to list, and may include those of other machines.
     own = [*given, *(topic for topic in learnt if node_of(topic) or not topic.endswith("#"))]
     nodes = sorted({node_of(topic) for topic in own if not shared.overlaps(topic)} - {""})
@@ -127,7 +127,7 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
         port.forget_retained(topic, now)
     removals["nodes"] = [node for node in nodes if port.forget_node(node, now)]
     added.retire(login, name, [*given, *learnt], client_ids)
-    context.end_series(list(dict.fromkeys(own)), _texts(request, "shared"))
+    context.end_series(list(dict.fromkeys(own)), texts(request, "shared"))
     if context.recorder is not None:
         context.recorder.source_retired(its_clients, its_topics.overlaps)
         context.recorder.commit()
@@ -140,7 +140,7 @@ def _text(request: Mapping[str, object], key: str) -> str:
     return text
 
 
-def _texts(request: Mapping[str, object], key: str) -> list[str]:
+def texts(request: Mapping[str, object], key: str) -> list[str]:
     texts = request.get(key)
     if not isinstance(texts, list) or not all(isinstance(text, str) and text for text in texts):
         raise CommandError(f"{request['cmd']} needs {key} as a list of texts")

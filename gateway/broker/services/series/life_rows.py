@@ -16,6 +16,7 @@ from gateway.broker.services.series.end_messages import End
 from gateway.broker.services.series.first_rows import FirstRow
 from gateway.broker.services.series.last_rows import LastRow, LastValue, Series
 from gateway.broker.services.series.stored_values import StoredValues
+from gateway.common.base.carried_decisions import encode_hints
 from gateway.common.base.value_options import SourceOptions
 from gateway.values.model import Value
 from gateway.values.tags import Tagging
@@ -31,7 +32,7 @@ class Ending(NamedTuple):
 
 def ending_of(death: Life, birth: KnownBirth, arrays: Mapping[str, list[Value]], today: SourceOptions) -> Ending:
     """End the series of one birth. ``arrays`` are its metrics' last elements."""
-    values = [value for value in _values_of(birth, death.births, today) if value.whole not in arrays]
+    values = [value for value in _values_of(birth, death, today) if value.whole not in arrays]
     values += [element for elements in arrays.values() for element in elements]
     is_dated_by_node = death.node_ms and any(value.from_device for value in values)
     died_at = death.node_ms if is_dated_by_node else death.utc_ms
@@ -43,7 +44,7 @@ def ending_of(death: Life, birth: KnownBirth, arrays: Mapping[str, list[Value]],
     ends = list(_ends_of(data_topic(birth.topic), values, ended_at, today))
     if reborn is None or not _is_back_before(reborn, ended_at):
         return Ending(ends, is_continued=False)
-    continued = {value.name for value in _values_of(reborn.births[-1], reborn.births, today)}
+    continued = {value.name for value in _values_of(reborn.births[-1], reborn, today)}
     return Ending([end for end in ends if end.last.address not in continued], is_continued=True)
 
 
@@ -72,16 +73,18 @@ def rows_at_birth(born: Life, ended_at: int, today: SourceOptions) -> list[First
     time = max(born_at - 1, ended_at + 1)
     return [
         FirstRow(data_topic(birth.topic), LastValue(value, None, 0, born.utc_ms), time)
-        for value in _values_of(birth, born.births, today)
+        for value in _values_of(birth, born, today)
         if value.value is not None and (value.time <= ended_at or value.time in born.outdated_times)
         if value.time < time
     ]
 
 
-def _values_of(birth: KnownBirth, births: list[KnownBirth], today: SourceOptions) -> list[Value]:
-    of_node = [known for known in births if known.of_node and known is not birth]
+def _values_of(birth: KnownBirth, life: Life, today: SourceOptions) -> list[Value]:
+    of_node = [known for known in life.births if known.of_node and known is not birth]
     rules = Rules(today.for_topic(birth.topic), None)
-    return StoredValues().of(birth_as_stored(birth, of_node), birth.topic, rules).values
+    stored = birth_as_stored(birth, of_node)
+    stored.message.add_property(encode_hints(life.hints))
+    return StoredValues().of(stored, birth.topic, rules).values
 
 
 def _ends_of(topic: str, values: Iterable[Value], time: int, today: SourceOptions) -> Iterator[End]:

@@ -15,9 +15,8 @@ from gateway.common.base.source_tags import SPARKPLUG
 from gateway.common.base.value_options import Options, with_hints
 from gateway.values.model import Result, Value
 from gateway.values.reader import read
-from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, read_rows
+from gateway.values.sparkplug_metrics import Definitions, Layout, UsualReader, node_clock, read_rows
 from gateway.values.tags import Tagging, addresses_of, tagged_values
-from gateway.values.times import Clock
 from sparkplug.topic import node_topic
 
 _TOPICS_CACHED: Final = 4096
@@ -42,13 +41,13 @@ class StoredValues:
         is_synchronised, kind = stored.clock == "synchronised", self._kind_of(bare_topic(stored.message))
         self.definitions = None
         hints = hints_in(stored.message.props)
+        options = with_hints(rules.options, hints)
         if not kind and (stored.message.payload or hints):
-            options = with_hints(rules.options, hints)
             result = read(topic, stored.message.payload, stored.arrived, is_synchronised, options)
         elif kind in _DATA or kind in _BIRTHS:
             only_name = self._only_name if rules.tags is None else ""  # a tag may give that name to any metric
             message = stored.unnamed()
-            result = self._read_sparkplug(message, kind, stored.arrived, is_synchronised, rules.options, only_name)
+            result = self._read_sparkplug(message, kind, stored.arrived, is_synchronised, options, only_name)
         else:
             return Result()
         result.values = tagged_values(rules.tags, result.values)
@@ -83,7 +82,7 @@ class StoredValues:
                 if not usual.has_failed:
                     return usual.result
         result, named = Result(), self._interpreter.rows(message)
-        read_rows(named.rows, _LAYOUT, Clock(arrived, is_synchronised, options, result), result)
+        read_rows(named.rows, _LAYOUT, node_clock(arrived, is_synchronised, options, result), result)
         result.error = named.fault or result.error
         return result
 

@@ -125,34 +125,17 @@ NAMED_FIELD_STOPPED: Final = surveyed(
     source_state="values missing",
     machine_fault=Fault("no longer sends some values", "no longer send some values"),
 )
-_of_clock: Final = functools.partial(
-    _of_values,
-    step="set the device's clock and time zone, or the gateway's; or date its values by arrival: `{command}`",
-    general_step="set the device's clock and time zone, or the gateway's; or date its values by arrival: "
-    "`forebay source set NAME --arrival-time`",
-    link=Link(
-        "Show the values",
-        "/values",
-        "Set the device's clock and time zone, or let its source ignore the device's clock.",
-    ),
-    source_state="wrong clock",
-    guide="what-happens.md#a-devices-clock-is-wrong",
-)
-DEVICE_CLOCK: Final = _of_clock(
+DEVICE_CLOCK: Final = _of_values(
     name="device_clock",
-    message="the clock of {subject} is {difference} the gateway's, as on {topic}",
-    ends="at a message with the right time or after that step, or after an hour without messages",
-    begins="device times are over 5 minutes ahead, or steadily that far behind; an upload of history is neither",
-    recovery="{subject} no longer sends wrong times",
+    message="the clock of {subject} is {difference} the gateway's, as on {topic}, so its values are uncertain",
+    step="give the gateway a time server, or set its time; it then corrects the device's times by itself",
+    ends="at a message after that step, or after an hour without messages",
+    begins="a device's clock differs from the gateway's, which is [unconfirmed](values.md#clocks-and-buffers)",
+    recovery="the times of {subject} are no longer in doubt",
+    link=Link("Show the values", "/values"),
+    source_state="wrong clock",
     machine_fault=WRONG_CLOCK_FAULT,
-)
-DEVICE_CLOCK_STOPPED: Final = _of_clock(
-    name="device_clock_stopped",
-    message="the clock of {subject} has stopped at {time}, as on {topic}",
-    ends="at a message with another time or after that step, or after an hour without messages",
-    begins="values change under one device time for over 5 minutes",
-    recovery="{subject} no longer repeats one time",
-    machine_fault=Fault("has a stopped clock", "have a stopped clock"),
+    guide="what-happens.md#a-devices-clock-is-wrong",
 )
 
 # Only doctor shows these

@@ -49,6 +49,7 @@ _COLUMNS: Final = String("names in quotes, joined by commas", lambda names: len(
 _ORDER: Final = String('"dmy", "mdy" or "ymd"', lambda order: order in ("", "dmy", "mdy", "ymd"))
 KEYS: Final = {
     "arrival_time": Key(Boolean(), False, "Date values by their arrival, and ignore the device's times."),
+    "own_times": Key(Boolean(), False, "Keep the device's times, although its clock seems wrong."),
     "time_zone": Key(_ZONE, "", "Zone of device times that have none, such as Europe/Berlin or +01:00."),
     "decimal_comma": Key(Boolean(), False, "Read 21,5 as 21.5."),
     "name_field": Key(_FIELD, "", "JSON field with a tag's name, or several, such as line,tag."),

@@ -47,22 +47,8 @@ def test_healthy_stream_has_no_mark_after_its_first_200_messages_or_after_a_rest
         if n in (300, 400):
             plant.restart()
         rows = plant.send(lambda now: {"weight": 10.5 + n % 37} | fields(n, now))  # noqa: B023
-        assert rows[0][:2] == ("weight", plant.now) or n < 200
+        assert (rows[0].name == "weight" and abs(rows[0].time - plant.now) <= 5000) or n < 200
         assert {row.quality for row in rows} == {192} or n < 200
-
-
-@pytest.mark.parametrize("fields", HEALTHY.values(), ids=HEALTHY)
-def test_topic_that_was_learned_from_its_history_gets_no_mark(fields):
-    plant = Plant()
-    earlier = []
-    for n in range(200, 224):
-        plant.now += 1000
-        payload = json.dumps({"weight": 10.5} | fields(n, plant.now)).encode()
-        earlier.append(Arrival(plant.topic, payload, plant.now, True, DEFAULTS))
-    plant.watch.learn_from(earlier)
-    for n in range(224, 300):
-        assert plant.send(lambda now: {"weight": 10.5} | fields(n, now))[0].name == "weight"  # noqa: B023
-    assert plant.marked() == []
 
 
 def hints_of(watch, topic, payload, arrived=START):

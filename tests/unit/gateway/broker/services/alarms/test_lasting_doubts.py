@@ -12,7 +12,7 @@ T = 1_799_100_000_000
     ("payload", "hints", "asks", "offers"),
     [
         (b'{"time":"2027-01-04 10:00:00","a":1}', b'{"when":true,"late":0}', "which time zone", "`--time-zone ZONE`"),
-        (b'{"ts":1799103600000,"a":1}', b'{"when":true,"late":0}', "forecast", "`--time-field FIELD`"),
+        (b'{"ts":1799103600000,"a":1}', b'{"when":true,"late":0}', "forecast", "`--own-times`"),
         (b'{"a":65535}', b"", "is 65535 a true reading of a?", "`--no-value none`"),
     ],
 )

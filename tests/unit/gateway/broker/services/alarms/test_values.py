@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.machines.identity import Machines
 from gateway.broker.machines.known_sources import KnownSource, KnownTopic
 from gateway.broker.server.diagnostics import topics_at_limit, value_samples
@@ -19,9 +18,6 @@ from gateway.manage.doctor.doubts import of_reader
 from gateway.manage.doctor.finding import finding_of
 from gateway.manage.doctor.sample_review import doubts_in
 from gateway.values.samples import SAMPLES_MAX, STALE_MS, Samples
-from tests.support.core.core_rig import connect
-from tests.support.core.report_rig import ReportRig
-from tests.support.sparkplug import spb_bytes
 from tests.unit.gateway.manage.doctor.scene import case
 
 START = 1_790_000_000_000
@@ -53,10 +49,6 @@ def problems(payload_at, pause_ms=10_000, count=60, active=()):
         (lambda n, utc: "182,5" if n else "181.5", "payload_unreadable"),
         (lambda n, utc: "182,5", "payload_unreadable"),
         (lambda n, utc: {"v": "182.5 C" if n else 181.5}, "number_became_text"),
-        (lambda n, utc: {"v": n, "timestamp": utc + 2 * HOUR}, "device_clock"),
-        (lambda n, utc: {"v": n, "timestamp": utc - 9600 * HOUR}, "device_clock"),
-        (lambda n, utc: {"v": n, "timestamp": START - HOUR}, "device_clock_stopped"),
-        (lambda n, utc: {"v": n, "timestamp": START // HOUR * HOUR - HOUR}, "device_clock_stopped"),
     ],
 )
 def test_a_fault_names_its_source_and_an_example_and_outlasts_a_restart(payload_at, name):
@@ -101,12 +93,12 @@ class Plant:
         self.watch = ValueWatch(self.samples, bridge, Settings(), dict(active), now, value_marks.decode(marks), changes)
 
     def send(self, payloads, times=4, late_ms=0):
-        """Return the problems afterwards. TIME in a payload stands for the true time."""
+        """Return the problems afterwards."""
         for _ in range(times):
             self.now += 30_000
             arrived = START + self.now + self.ahead_ms - late_ms
             for topic, text in payloads.items():
-                payload = text.replace("TIME", str(START + self.now)).encode()
+                payload = text.encode()
                 self.samples.offer(topic, payload, arrived, True, DEFAULTS, self.now, ERRORS.get(text, ""))
             for _ in range(1 + len(self.samples.by_topic) // 50):
                 self.watch.advance(self.now)
@@ -114,18 +106,19 @@ class Plant:
         return found
 
 
-ON_TIME = '{"v": 1, "timestamp": TIME}'
-AHEAD = json.dumps({"v": 1, "timestamp": START + 2 * HOUR})
-
-
-def test_setting_the_gateways_clock_back_ends_the_alarm_and_the_watch_goes_on():
+def test_the_watch_goes_on_after_the_gateways_clock_was_set_back():
     plant = Plant()
     plant.ahead_ms = 2 * HOUR
-    assert list(plant.send({"oven": ON_TIME})) == [("device_clock", "oven")]
+    assert plant.send({"oven": "1"}) == {}
     plant.ahead_ms = 0
-    assert plant.send({"oven": ON_TIME}, times=1) == {}
-    assert plant.send({"oven": AHEAD}, late_ms=HOUR) == {}, "a resend"
-    assert list(plant.send({"oven": AHEAD})) == [("device_clock", "oven")]
+    assert plant.send({"oven": "1"}, times=1) == {}
+    assert plant.send({"oven": "RUN"}, late_ms=HOUR) == {}, "a resend"
+    assert list(plant.send({"oven": "RUN"})) == [("number_became_text", "oven")]
+
+
+def changed_to_text(plant, topics):
+    plant.send(dict.fromkeys(topics, "1"), times=1)
+    return plant.send(dict.fromkeys(topics, "RUN"))
 
 
 @pytest.mark.parametrize(
@@ -184,7 +177,7 @@ def test_a_will_before_a_long_shutdown_excuses_no_change():
 
 def test_an_accepted_change_also_ends_the_problems_from_before_it():
     plant = Plant()
-    plant.send({"oven": AHEAD})
+    changed_to_text(plant, ["oven"])
     assert len(plant.send({"oven": "182,5"})) == 2
     plant.now += 8 * 24 * HOUR
     assert plant.send({"oven": "182,5"}) == {}
@@ -222,13 +215,9 @@ def test_doctor_says_when_no_further_topic_is_watched(size, room):
     assert topics_at_limit(samples, HOUR) == 0
 
 
-def test_a_machine_with_a_topic_for_each_tag_has_one_alarm_and_one_step():
-    plant, tags = Plant(), {f"line/plc/tag{number}": AHEAD for number in range(40)}
-    found = plant.send(tags)
-    assert list(found) == [("device_clock", "line/plc/+")]
-    assert found["device_clock", "line/plc/+"].step.endswith("source add line-plc --topic=line/plc/+ --arrival-time")
-    assert list(Plant(active=found).send(tags, times=2)) == list(found)
-    assert ("device_clock", "line/plc/tag0") in plant.send(tags | {"line/plc/other": ON_TIME})
+def test_a_machine_with_a_topic_for_each_tag_has_one_alarm():
+    found = changed_to_text(Plant(), [f"line/plc/tag{number}" for number in range(40)])
+    assert list(found) == [("number_became_text", "line/plc/+")]
 
 
 def test_the_last_of_many_topics_is_watched_and_doctor_names_its_option():
@@ -255,77 +244,6 @@ def test_payloads_that_stay_unreadable_are_one_problem():
     assert [found.problem.name for found in watch.found(now)] == ["payload_unreadable"]
 
 
-@pytest.mark.parametrize(
-    ("time_at", "historical", "names"),
-    [
-        (lambda utc: utc, False, []),
-        (lambda utc: utc + 2 * HOUR, False, ["device_clock"]),
-        (lambda utc: utc - 9600 * HOUR, False, ["device_clock"]),
-        (lambda utc: 1_700_000_000_000, False, ["device_clock_stopped"]),
-        (lambda utc: utc - HOUR, True, []),
-    ],
-)
-def test_the_clock_of_a_sparkplug_node_is_watched(time_at, historical, names):
-    site = ReportRig()
-    watch = ValueWatch(Samples(), site.b.router.port(BridgePort), SETTINGS, {}, site.b.now)
-    node = connect(site.b, "node", clean=True, expiry=0)
-    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=time_at(site.utc)), 0)
-    for seq in range(1, 40):
-        site.b.advance(10_000)
-        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(seq, seq, time_at(site.utc), historical), 0)
-        watch.advance(site.b.now)
-    assert [tuple(found.key) for found in watch.found(site.b.now)] == [(name, "g/n") for name in names]
-
-
-def test_a_node_whose_clock_was_right_is_reported_with_its_second_wrong_message():
-    site = ReportRig()
-    watch = ValueWatch(Samples(), site.b.router.port(BridgePort), SETTINGS, {}, site.b.now)
-    node = connect(site.b, "node", clean=True, expiry=0)
-    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=site.utc), 0)
-    counts = []
-    for seq, ahead_ms in enumerate([0, 0, 0, 3_600_000, 3_600_000], 1):
-        site.b.advance(1000)
-        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(seq, seq, site.utc + ahead_ms), 0)
-        watch.advance(site.b.now)
-        counts.append(len(watch.found(site.b.now)))
-    assert counts == [0, 0, 0, 0, 1]
-
-
-def test_the_step_for_a_wrong_clock_spares_the_right_clocks_of_its_source():
-    plant = Plant()
-    plant.watch.configure(SETTINGS)
-    assert plant.send({"oven/a": AHEAD})["device_clock", "oven"].step.endswith("set --arrival-time oven")
-    found = plant.send({"oven/a": AHEAD, "oven/b": ON_TIME})
-    assert found["device_clock", "oven"].step.endswith("--topic=oven/a --arrival-time")
-
-
-def test_right_clocks_are_not_blamed_while_the_gateway_waits_for_its_own():
-    site, samples = ReportRig(), Samples()
-    site.stop()
-    site.b.era = "boot-2 1"
-    site.b.utc_offset_ms -= HOUR
-    site.restart()
-    watch = ValueWatch(samples, site.b.router.port(BridgePort), SETTINGS, {}, site.b.now)
-    node = connect(site.b, "node", clean=True, expiry=0)
-    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=site.utc + HOUR), 0)
-    for seq in range(1, 10):
-        site.b.advance(10_000)
-        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(seq, seq, site.utc + HOUR), 0)
-        payload = json.dumps({"v": seq, "timestamp": site.utc + HOUR}).encode()
-        samples.offer("oven/temp", payload, site.utc, False, DEFAULTS, site.b.now, "")
-        watch.advance(site.b.now)
-    assert list(watch.found(site.b.now)) == []
-
-
-@pytest.mark.parametrize(
-    ("ahead_ms", "differences"),
-    [(300_000, []), (-300_000, []), (300_001, ["5 min ahead of"]), (-300_001, ["5 min behind"])],
-)
-def test_a_clock_is_wrong_beyond_five_minutes_in_either_direction(ahead_ms, differences):
-    found = problems(lambda n, utc: {"v": n, "timestamp": utc + ahead_ms}, count=9)
-    assert [case.fields["difference"] for case in found.values()] == differences
-
-
 @pytest.mark.parametrize("odd", ["182,5", "RUN"])
 def test_only_three_odd_messages_in_a_row_are_a_change(odd):
     plant = Plant()
@@ -342,7 +260,7 @@ def test_a_change_that_was_undone_does_not_excuse_the_next():
 
 def test_the_alarm_of_a_topic_that_is_no_longer_heard_ends():
     plant = Plant()
-    restarted = Plant(active=plant.send({"oven": AHEAD}), now=plant.now)
+    restarted = Plant(active=changed_to_text(plant, ["oven"]), now=plant.now)
     for watch in (plant.watch, restarted.watch):
         assert [len(watch.found(plant.now + STALE_MS + ms)) for ms in (-1, 1)] == [1, 0]
 
@@ -358,7 +276,7 @@ def test_a_lost_payload_is_announced_for_a_while_and_not_again_by_its_resend():
 
 @pytest.mark.parametrize(("topic", "count", "alarms"), [("a/{}", 2, 2), ("a/{}", 3, 1), ("t{}", 12, ALARMS_MAX)])
 def test_the_alarms_of_one_problem_are_few(topic, count, alarms):
-    assert len(Plant().send({topic.format(number): AHEAD for number in range(count)})) == alarms
+    assert len(changed_to_text(Plant(), [topic.format(number) for number in range(count)])) == alarms
 
 
 def test_a_shared_alarm_keeps_its_subject_until_its_last_topic_is_right():
@@ -368,50 +286,10 @@ def test_a_shared_alarm_keeps_its_subject_until_its_last_topic_is_right():
     assert list(plant.send({"a/1": "1", "a/2": "1"})) == [("number_became_text", "a/+")]
 
 
-def test_a_batch_is_judged_by_its_time_that_is_nearest_to_the_arrival():
-    def batch(number, utc):
-        return {"values": [{"id": "a", "v": number, "t": utc + ms} for ms in (-HOUR, 0, HOUR)]}
-
-    assert problems(batch, count=9) == {}
-
-
-@pytest.mark.parametrize("time_at", [lambda utc: START - HOUR, lambda utc: utc - HOUR], ids=["stopped", "behind"])
-def test_a_clock_alarm_does_not_recover_while_a_new_run_gathers_its_evidence(time_at):
-    def run(plant, numbers):
-        return [plant.send({"oven": json.dumps({"v": n, "timestamp": time_at(START + plant.now)})}, 1) for n in numbers]
-
-    plant = Plant()
-    active = run(plant, range(13))[-1]
-    (key,) = active
-    assert [list(found) for found in run(Plant(active=active, now=plant.now), range(3))] == [[key]] * 3
-
-
 def test_a_healthy_topic_does_not_end_the_inherited_alarm_of_another():
-    active = Plant().send({"oven": AHEAD})
-    assert list(Plant(active=active).send({"saw": ON_TIME})) == [("device_clock", "oven")]
+    active = changed_to_text(Plant(), ["oven"])
+    assert list(Plant(active=active).send({"saw": "1"})) == [("number_became_text", "oven")]
 
 
 def test_the_placeholder_of_a_bad_reading_is_no_change_of_type():
     assert problems(lambda n, utc: {"values": [{"id": "t", "v": "???" if n else 1, "q": not n}]}, count=6) == {}
-
-
-@pytest.mark.parametrize(
-    ("row", "steps"),
-    [
-        ({"node": "g/n"}, ["set --arrival-time oven"]),
-        ({"node": "g/n", "values": {"arrival_time": True}}, []),
-        ({"node": "g/other"}, ["add g-n --node=g/n --arrival-time"]),
-    ],
-)
-def test_the_step_for_the_clock_of_a_node_follows_its_declaration(row, steps):
-    site, settings = ReportRig(), Settings(source=list(SourceRules().parse([{"name": "oven"} | row])))
-    watch = ValueWatch(Samples(), site.b.router.port(BridgePort), settings, {}, site.b.now)
-    node = connect(site.b, "node", clean=True, expiry=0)
-    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(time=site.utc), 0)
-    for seq in (1, 2):
-        site.b.advance(1000)
-        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(seq, seq, site.utc + HOUR), 0)
-        watch.advance(site.b.now)
-    assert [found.fields["command"] for found in watch.found(site.b.now)] == [
-        f"forebay source {step}" for step in steps
-    ]
