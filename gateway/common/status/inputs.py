@@ -13,6 +13,7 @@ CPU_STOPPED: Final = "cpu_stopped"  # a cause of a shortfall
 GATEWAY_OVERLOADED: Final = "slow_gateway"  # another: the input's process is too busy
 
 FOLDER: Final = "inputs"  # in the data folder: each input's socket and saved session
+CLOCKS_SUFFIX: Final = ".clocks"  # of the file with the offsets of an input's clocks
 NOTES_SUFFIX: Final = ".notes"  # of the file with what an input remembers about its tags
 FAILED_SHOWN: Final = 5  # entries of ``Progress.failures``
 
@@ -65,7 +66,8 @@ class Progress(TypedDict):
     failed_tags: int  # that cannot be read
     failures: list[str]  # the first of them, with the reasons
     cover: Cover | None
-    clock_ahead_s: int  # the PLC's time minus the gateway's
+    clock_ahead_s: int  # the PLC's time minus the gateway's, if its times are corrected by that, or it is disputed
+    is_clock_disputed: NotRequired[bool]  # the gateway's own clock is unconfirmed, so the values are uncertain instead
     certificate_expires_in_s: NotRequired[int | None]  # of the OPC UA server, if the input depends on it
     delivery: NotRequired[Delivery]  # from the process's first report on
 

@@ -117,7 +117,6 @@ class Device(Protocol):
     meter: DeliveryMeter
     cover: Cover | None  # how long a downtime the PLC's own queues bridge; None if it has none, or it is unknown
     certificate_end: int | None  # of the PLC's trusted certificate, in UTC seconds
-    clock_offset: int  # the gateway's time minus the PLC's, in ms, if its values carry that
 
     async def connect(self) -> None: ...
 
@@ -135,6 +134,9 @@ class Device(Protocol):
 
     def now(self) -> int:
         """Return the present time by the clock that dates the values."""
+
+    def clock_offset(self) -> tuple[int, bool]:
+        """Return the ms that are added to the PLC's times, and whether they are only disputed, and so not added."""
 
     def is_caught_up(self) -> bool:
         """Tell whether the last published values are the PLC's present ones, with no newer ones waiting in it."""

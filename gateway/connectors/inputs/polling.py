@@ -44,7 +44,6 @@ class PolledDevice:
 
     cover: Cover | None = None
     certificate_end: int | None = None
-    clock_offset = 0
 
     def __init__(self, row: InputRow, reader: Reader, browse: Browse | None = None) -> None:
         self.failures: dict[str, str] = {}
@@ -79,6 +78,9 @@ class PolledDevice:
 
     def now(self) -> int:
         return utc_ms()
+
+    def clock_offset(self) -> tuple[int, bool]:
+        return 0, False
 
     def is_caught_up(self) -> bool:
         return boottime_ms() - self._polled_at <= self._shortest_interval + self._row.timeout

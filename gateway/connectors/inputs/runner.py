@@ -258,6 +258,7 @@ class Runner:
         if self._is_blocked():
             state, error = BLOCKED, "the broker does not take its messages"
         failures, certificate_end = self._device.failures | self._sink.scaler.failures, self._device.certificate_end
+        clock_offset, is_clock_disputed = self._device.clock_offset()
         progress: Progress = {
             "state": state,
             "error": error[:_TEXT_CHARS_MAX] if error else None,
@@ -266,7 +267,8 @@ class Runner:
             "delivery": self._device.meter.status(boottime_ms()),
             "cover": self._device.cover,
             "certificate_expires_in_s": None if certificate_end is None else certificate_end - utc_ms() // 1000,
-            "clock_ahead_s": round(-self._device.clock_offset / 1000),
+            "clock_ahead_s": round(-clock_offset / 1000),
+            "is_clock_disputed": is_clock_disputed,
             "failures": [f"{name}: {why}"[:_TEXT_CHARS_MAX] for name, why in islice(failures.items(), FAILED_SHOWN)],
         }
         if self._error is not None and self._error.waited_ms:

@@ -29,6 +29,8 @@ def start_campaign(plant, world):
     options = encrypted(server) if hasattr(server, "fingerprint") else "--security none --sampling 0"
     if world.server is Gopcua:
         options = "--security none --interval 100ms"
+    if world.time_error:  # the campaign compares exact times
+        options += " --own-times"
     timeout_s = 10 if world.server is Milo else 2  # a JVM's first handshake takes seconds
     return Campaign(plant, server, options, world.tags(plant.folder), world.time_error, timeout_s)
 

@@ -21,7 +21,6 @@ from gateway.common.status.report import PROOF_UNVERIFIED
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus
 from gateway.common.util.units import size, span
 
-CLOCK_S_MAX: Final = 300  # between a PLC's clock and the gateway's
 STALLED_S: Final = 60  # without progress of a Sparkplug replay
 RECONNECT_S: Final = 60  # that a line gets after this gateway has started
 RECOVERY_SHARE: Final = 0.85  # of the threshold, so that a level near it does not flap
@@ -227,7 +226,7 @@ def _input(row: InputStatus, after_ms: int, active: Active) -> Iterator[Found]:
     left_s = row.get("certificate_expires_in_s") or 0
     if 0 < left_s < WARN_S:  # the gateway itself trusts the fingerprint, whatever the date
         yield catalogue.INPUT_CERTIFICATE_EXPIRING.found(name, left=span(1000 * left_s))
-    ahead_s = row["clock_ahead_s"]
-    if abs(ahead_s) > _threshold(CLOCK_S_MAX, clock, active):
+    if row.get("is_clock_disputed"):
+        ahead_s = row["clock_ahead_s"]
         direction = "ahead of" if ahead_s > 0 else "behind"
         yield catalogue.INPUT_CLOCK.found(name, difference=f"{span(1000 * abs(ahead_s))} {direction}")

@@ -75,11 +75,11 @@ INPUT_CERTIFICATE_EXPIRING: Final = _of_input(
 )
 INPUT_CLOCK: Final = Problem(
     name="input_clock",
-    message="the times of the source {subject} are from a clock that is {difference} the gateway's",
-    step="set the clock and the time zone of the PLC, or the gateway's clock if that is wrong",
-    ends="when the wrong clock is set",
-    begins="an OPC UA server's clock, which gives its values their times, differs from the gateway's by over 5 minutes",
-    recovery="the clocks of the source {subject} and the gateway no longer differ",
+    message="the times of the source {subject} are uncertain: its clock is {difference} the gateway's",
+    step="give the gateway a time server, or set its time",
+    ends="when the gateway's clock is confirmed, or both agree",
+    begins="an OPC UA server's clock differs from the gateway's, and either may be wrong",
+    recovery="the times of the source {subject} are no longer uncertain",
     link=Link("Show the values", "/values"),
     source_state="wrong clock",
     machine_fault=WRONG_CLOCK_FAULT,

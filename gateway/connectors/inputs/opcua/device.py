@@ -17,14 +17,16 @@ from gateway.common.base.backoff import backoff
 from gateway.common.settings.groups.input import InputRow
 from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import Tag
-from gateway.common.status.inputs import FOLDER, NOTES_SUFFIX, Cover, Node
+from gateway.common.status.inputs import CLOCKS_SUFFIX, FOLDER, NOTES_SUFFIX, Cover, Node
 from gateway.common.status.report import INPUT_GAP, SERVER_RESTART
 from gateway.common.system.clock import boottime_ms
+from gateway.common.system.confirmation import is_confirmed, see_witness
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.delivery import DeliveryMeter, Traffic
 from gateway.connectors.inputs.model import InputError, MeasuredRead, Sample, Sink
 from gateway.connectors.inputs.opcua import browsing, notes, saved
 from gateway.connectors.inputs.opcua.account import SubscriptionAccount
+from gateway.connectors.inputs.opcua.clocks import Clocks
 from gateway.connectors.inputs.opcua.connection import Connection, input_errors
 from gateway.connectors.inputs.opcua.dating import Dater
 from gateway.connectors.inputs.opcua.history import Backfill
@@ -32,6 +34,7 @@ from gateway.connectors.inputs.opcua.items import Items
 from gateway.connectors.inputs.opcua.nodes import STRUCTURE, Nodes, ms_of
 from gateway.connectors.inputs.opcua.overflows import OverflowWatch
 from gateway.values.model import BAD
+from gateway.values.times import EARLIEST_MS
 
 KEEP_ALIVE_MS: Final = 2000
 INTERVAL_MS_MAX: Final = 5000  # between two Publish requests, which keep the session alive; PLCs grant it about 30 s
@@ -39,6 +42,8 @@ SAVE_MS: Final = 60_000  # between two saves of the progress
 RETRY_S, RETRY_S_MAX = 2.0, 60.0  # between two attempts at refused tags
 BOOT_MS: Final = 120_000  # from a server's start until the input reads it
 DRIFT_MS: Final = 100  # of the server's clock, between two responses
+LATE_MS: Final = 1000  # by which a time that the server states may be old
+WITNESS_WAIT_MS: Final = 5000  # after its start, for an output's database to confirm the gateway's clock
 STALLS_MAX: Final = 3  # connections in a row in which a subscription delivers nothing, until it is replaced
 PER_NOTIFICATION: Final = 10_000  # the most values that the server may put into one notification
 PROBE_SESSION_MS: Final = 30_000
@@ -70,7 +75,6 @@ class OpcUa:
         self.failures: dict[str, str] = {}
         self.cover: Cover | None = None
         self.certificate_end: int | None = None
-        self.clock_offset = 0
         self.meter = DeliveryMeter(Traffic())
         self._account = SubscriptionAccount(row, self.meter)
         self._row, self._data_dir = row, data_dir
@@ -89,7 +93,11 @@ class OpcUa:
         self._is_marked_bad = False  # this process has published bad values for a lost server
         names = {tag.name for tag in row.tags}
         self._notes.frozen_times = {name: time for name, time in self._notes.frozen_times.items() if name in names}
-        self._dater = Dater(row.time_from, self._saved.clock_offset, self._notes.frozen_times, self._saved.complete_to)
+        self._clocks, self._clocks_path = Clocks(row), data_dir / FOLDER / f"{row.name}{CLOCKS_SUFFIX}"
+        self._clocks.measured = offset = self._saved.clock_offset
+        self._clocks.load(self._clocks_path, self._saved.complete_to + offset)
+        self._awaits_witness_until = boottime_ms() + WITNESS_WAIT_MS
+        self._dater = Dater(row.time_from, self._clocks, self._notes.frozen_times, self._saved.complete_to)
         self._overflows = OverflowWatch()
         self._connection: Connection | None = None
         self._nodes: Nodes
@@ -105,6 +113,11 @@ class OpcUa:
     def _save(self) -> None:
         if self._path is not None:
             saved.save(self._path, self._saved)
+        self._save_clocks(self._clocks.server.is_unsaved or self._clocks.has_news)
+
+    def _save_clocks(self, is_due: bool) -> None:
+        if is_due and self._path is not None:
+            self._clocks.save(self._clocks_path)
 
     def _save_notes(self) -> None:
         self._notes.frozen_times = dict(self._dater.frozen_times)
@@ -143,34 +156,38 @@ class OpcUa:
             if for_good:
                 await connection.close_session()
             elif self.cover is not None:
+                self._clocks.has_news = True  # the last times, in case that a clock is set meanwhile
                 self._save()
             self.cover = None
             connection.close()
 
     async def read(self) -> list[Sample]:
         with input_errors():
-            now = await self._nodes.server_time() or utc_ms()
-            self._dater.follow(utc_ms() - now)
+            now = await self._server_now()
             current = await self._nodes.read_tags(self._row.tags)
-        return [self._dater.peek(tag, data, now).sample for tag, data in current.items()]
+        return [self._dater.peek(tag, data, now).marked() for tag, data in current.items()]
 
     async def test(self) -> MeasuredRead:
         return MeasuredRead(await self.read(), None)
 
     def now(self) -> int:
-        return self._dater.now()
+        return self._clocks.now()
+
+    def clock_offset(self) -> tuple[int, bool]:
+        offsets = self._clocks.most_wrong()
+        return offsets.disputed or offsets.offset, offsets.disputed != 0
 
     def is_current(self, name: str) -> bool:
         return True
 
     def is_caught_up(self) -> bool:
         """The first notification after a downtime or a stall can be an old one, even if no more are announced."""
-        return utc_ms() - self.clock_offset - self._saved.complete_to <= 1000 * self._silence_s
+        return utc_ms() - self._clocks.measured - self._saved.complete_to <= 1000 * self._silence_s
 
     async def mark_lost(self, sink: Sink) -> None:
         if self._is_marked_bad or not self._saved.complete_to:  # nothing was ever read
             return
-        now = self._dater.now()
+        now = self._clocks.now()
         self._is_marked_bad, self._notes.marked_bad_at = True, now
         self._save_notes()
         await sink.publish([Sample(tag.name, None, now, BAD, tag.unit) for tag in self._row.tags])
@@ -178,7 +195,7 @@ class OpcUa:
     async def _supersede_bad_marks(self) -> None:
         """Repeat the values that are older than the bad ones of ``mark_lost``, which would otherwise stay the last."""
         marked_at = self._notes.marked_bad_at
-        now = max(self._dater.now(), marked_at + 1)
+        now = max(self._clocks.now(), marked_at + 1)
         samples = [self._dater.last[tag.name].sample for tag in self._monitored() if tag.name in self._dater.last]
         older = [sample for sample in samples if sample.time <= marked_at]
         await self._sink.publish([sample._replace(time=now, is_repeat=True) for sample in older])
@@ -208,11 +225,23 @@ class OpcUa:
                     self._saved.subscription = 0
                 raise
 
-    async def _server_now(self) -> int:
-        now = await self._nodes.server_time() or utc_ms()
-        self.clock_offset = utc_ms() - now
-        self._dater.follow(self.clock_offset)
-        return now
+    async def _server_now(self, answered: int = 0, asked: int = 0) -> int:
+        """If the server hides its time, that of its last response serves, with the time of that request."""
+        before = utc_ms()
+        stated = await self._nodes.server_time()
+        now, asked = (stated, before) if stated else (answered, asked)
+        if now:
+            self._measure(asked - now - LATE_MS, utc_ms() - now)
+        return now or utc_ms() - self._clocks.measured
+
+    def _measure(self, least: int, most: int) -> None:
+        """Take the bounds of the gateway's time minus the server's."""
+        if (server_time := utc_ms() - most) >= EARLIEST_MS:
+            see_witness(self._data_dir, server_time)
+        was_disputed = self._clocks.server.disputed
+        self._clocks.measure(least, most, is_confirmed(self._data_dir))
+        if was_disputed and not self._clocks.server.disputed and self._dater.last:
+            self._notes.marked_bad_at = self.now()  # so that steady values do not stay uncertain
 
     async def _subscribe(self) -> None:
         """Resume or create the subscription, and account for the downtime if its queues cannot vouch for it."""
@@ -248,7 +277,9 @@ class OpcUa:
         self.cover = {"seconds": min(queue_ms // 1000, lifetime_s), "queue": queue, "lifetime_s": lifetime_s}
         if state.is_new or not state.retransmits or queue == 1:  # a queue of one does not flag an overflow
             if state.complete_to:
-                set_back = max(self.clock_offset - state.clock_offset, 0)  # the server's clock, as after a power cut
+                set_back = max(
+                    self._clocks.measured - state.clock_offset, 0
+                )  # the server's clock, as after a power cut
                 state.complete_to, state.clock_offset = state.complete_to - set_back, state.clock_offset + set_back
                 await self._fill_changed(now)
             state.is_new = False
@@ -273,6 +304,9 @@ class OpcUa:
 
     async def _create_items(self) -> None:
         await self._items.create(self._nodes)
+        while self._clocks.server.disputed and boottime_ms() < self._awaits_witness_until:
+            await asyncio.sleep(0.25)
+            await self._server_now()
         self._remember_namespaces()
         refused = self._items.refused
         new = [Sample(tag.name, None, self.now(), BAD, tag.unit) for tag in refused if tag.name not in self.failures]
@@ -294,16 +328,20 @@ class OpcUa:
         while True:
             acks = [ua.SubscriptionAcknowledgement(state.subscription, number) for number in stored]
             self.meter.traffic.requests += 1
+            asked = utc_ms()
             async with asyncio.timeout(self._silence_s):
                 response = await session.publish(acks)
             result, stored, received = response.Parameters, [], boottime_ms()
             if result.SubscriptionId != state.subscription:  # left by a crash before it was saved
                 await session.delete_subscriptions([result.SubscriptionId])
                 continue
-            now = ms_of(response.ResponseHeader.Timestamp) or utc_ms()
-            late = utc_ms() - now - self.clock_offset  # a delayed response must not pass for a step of a clock
-            self.clock_offset += late if late > 1000 * self._silence_s else min(late, DRIFT_MS)
-            self._dater.follow(self.clock_offset)
+            now = ms_of(response.ResponseHeader.Timestamp)
+            if utc_ms() - now > self._clocks.measured + LATE_MS:  # it was delayed, or the clock was set back
+                stated = await self._server_now(now, asked)
+                now = now or stated
+            else:
+                offset = min(utc_ms() - now, self._clocks.measured + DRIFT_MS)
+                self._measure(offset, offset)
             message, available = result.NotificationMessage, result.AvailableSequenceNumbers or []
             stored = await self._recover(message.SequenceNumber, available, now)
             if message.NotificationData:
@@ -345,7 +383,8 @@ class OpcUa:
     def _complete(self, time: int) -> None:
         """Record that nothing before this time of the server is unaccounted for."""
         self._overflows.end_round()
-        self._saved.complete_to, self._saved.clock_offset = time, self.clock_offset
+        self._saved.complete_to, self._saved.clock_offset = time, self._clocks.measured
+        self._clocks.read_to = time + self._clocks.measured
 
     async def _recover(self, number: int, available: Sequence[int], now: int) -> list[int]:
         """Store the notifications before ``number`` that did not reach the broker. Return those to acknowledge."""
@@ -365,7 +404,7 @@ class OpcUa:
         """Publish the values of a notification, after accounting for those that an overflow has discarded."""
         received: list[tuple[list[Tag], ua.DataValue]] = []
         survivors: dict[Tag, ua.DataValue] = {}  # the oldest value of each queue that has overflowed
-        time = ms_of(message.PublishTime) or utc_ms() - self.clock_offset
+        time = ms_of(message.PublishTime) or utc_ms() - self._clocks.measured
         waited_ms = time - self._saved.complete_to
         for data in message.NotificationData or ():
             if isinstance(data, ua.StatusChangeNotification):
@@ -393,6 +432,7 @@ class OpcUa:
         # A coarse clock freezes anew at each tick, so only a tag's first frozen time is saved at once.
         if len(self._dater.frozen_times) > len(self._notes.frozen_times):
             self._save_notes()
+        self._save_clocks(self._clocks.server.is_unsaved)
         for sample in samples:
             self._due.discard(sample.name)
             if sample.error == STRUCTURE or (sample.error.startswith("Bad") and sample.error not in _OF_THE_MACHINE):
@@ -412,7 +452,8 @@ class OpcUa:
         state = self._saved
         first = min(state.complete_to, last) - max(self._row.interval, self._row.sampling or 0)  # not sampled by then
         ends = {tag: ms_of(data.SourceTimestamp) or last for tag, data in values.items()}
+        self._save_clocks(self._clocks.server.is_unsaved)
         missing_to = await Backfill(self._nodes, self._sink, self._dater).fill(ends, first, last)
         if missing_to is not None:
             cause = SERVER_RESTART if first < state.started > missing_to - BOOT_MS else INPUT_GAP
-            await self._sink.missed(cause, first + state.clock_offset, missing_to + self.clock_offset)
+            await self._sink.missed(cause, first + state.clock_offset, missing_to + self._clocks.measured)

@@ -12,14 +12,14 @@ from gateway.common.settings.plc.tag_choice import Choice
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.model import InputError
-from gateway.connectors.inputs.opcua import device
-from gateway.connectors.inputs.opcua.dating import Dater
+from gateway.connectors.inputs.opcua import clocks, device
 from gateway.connectors.inputs.opcua.device import OpcUa
 from gateway.connectors.inputs.opcua.items import Grant, Items
 from gateway.connectors.inputs.opcua.nodes import datetime_of, sample_of
 from gateway.connectors.inputs.opcua.overflows import OverflowWatch
 from gateway.connectors.inputs.opcua.saved import Saved
 from tests.support.process.harness import free_port
+from tests.unit.gateway.connectors.inputs.opcua.daters import dater_of
 from tests.unit.gateway.connectors.inputs.opcua.variants import variant_of
 from tests.unit.gateway.connectors.inputs.running import Running, row_of
 
@@ -147,15 +147,6 @@ async def test_a_server_may_have_the_same_start_time_at_each_boot(plc, same_toke
     assert {sample.value for sample in one.samples} == {1}
     # With another token, the server itself refuses to hand over the other client's subscription.
     assert any("another client" in error for error in errors) == same_tokens, errors
-
-
-async def test_a_delayed_response_does_not_move_a_later_gap_but_a_step_of_a_clock_is_seen(plc, monkeypatch):
-    async with plc.read("one", a="a") as one:
-        for value, (later_ms, offset_s) in enumerate([(0, 0), (6000, 0), (HOUR, 3600)], 10):
-            monkeypatch.setattr(device, "utc_ms", lambda later_ms=later_ms: utc_ms() + later_ms)
-            await plc.set("a", value)
-            await one.until(lambda value=value: one.latest() == {"a": value})
-            assert one.device.clock_offset / 1000 == pytest.approx(offset_s, abs=3)
 
 
 async def test_a_subscription_that_delivers_nothing_is_no_progress_and_is_replaced(plc, monkeypatch):
@@ -349,8 +340,9 @@ NOW, UNSET = 1_790_000_000_000, 1_325_376_000_000
         ("source", NOW - UNSET, [(UNSET + at, UNSET + at) for at in (0, 1000)], [NOW, NOW + 1000]),
     ],
 )
-async def test_values_get_usable_times(time_from, offset, source_and_server_times, expected):
-    dater, times = Dater(time_from, offset, {}), []
+async def test_values_get_usable_times(monkeypatch, time_from, offset, source_and_server_times, expected):
+    monkeypatch.setattr(clocks, "utc_ms", lambda: NOW + 50)
+    dater, times = dater_of(time_from, offset), []
     for value, (source, server) in enumerate(source_and_server_times):
         data = ua.DataValue(variant_of(value), SourceTimestamp=datetime_of(source), ServerTimestamp=datetime_of(server))
         times.append(dater.take(Tag("a", "i=1"), data, NOW + 50).time)
@@ -370,7 +362,7 @@ async def test_values_get_usable_times(time_from, offset, source_and_server_time
 async def test_a_steady_value_with_an_old_server_time_gets_the_present_time(time_from, complete_to, expected):
     changed = datetime_of(NOW - 48 * HOUR)
     data = ua.DataValue(variant_of(1), SourceTimestamp=changed, ServerTimestamp=changed)
-    assert Dater(time_from, 0, {}, complete_to).take(Tag("a", "i=1"), data, NOW).time == expected
+    assert dater_of(time_from, 0, complete_to).take(Tag("a", "i=1"), data, NOW).time == expected
 
 
 @pytest.mark.parametrize(("count", "waited_ms", "overflows"), [(4, 12_000, True), (3, 12_000, False), (4, 2000, False)])

@@ -65,7 +65,7 @@ def rig(monkeypatch, tmp_path):
         failures={"b": "gone"},
         cover="cover",
         certificate_end=900,
-        clock_offset=-7000,
+        clock_offset=lambda: (-7000, True),
         meter=Mock(status=int),
         repeat=Mock(),
         now=lambda: 77,
@@ -96,6 +96,7 @@ async def test_the_report_has_the_devices_figures_and_tells_of_a_long_wait_for_t
             "cover": "cover",
             "certificate_expires_in_s": 400,
             "clock_ahead_s": 7,
+            "is_clock_disputed": True,
             "failures": ["b: gone"],
         }
     )

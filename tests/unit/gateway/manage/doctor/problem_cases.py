@@ -435,7 +435,7 @@ CASES = {
     "input_shortfall": status(inputs=[INPUT | {"delivery": {"is_judged": True, "shortfall": SHORTFALL}}]),
     "gateway_overloaded": status(inputs=[INPUT | {"tags": 9, "delivery": OVERLOADED}]),
     "input_certificate_expiring": status(inputs=[INPUT | {"certificate_expires_in_s": 86_400}]),
-    "input_clock": status(inputs=[INPUT | {"clock_ahead_s": 7200}]),
+    "input_clock": status(inputs=[INPUT | {"clock_ahead_s": 7200, "is_clock_disputed": True}]),
     "payload_unreadable": values(lambda utc: "182,5"),
     "payload_lost": payload_lost,
     "values_uncertain": values_uncertain,

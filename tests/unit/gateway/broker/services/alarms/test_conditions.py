@@ -191,8 +191,9 @@ def test_a_shortfall_outlasts_a_restart_until_the_input_is_judged_again():
     assert not is_active(60_000, delivery={"is_judged": True, "shortfall": None})
 
 
-def test_a_wrong_clock_of_a_plc_is_an_alarm_until_it_is_set():
-    changes = {"clock_ahead_s": 200}, {"clock_ahead_s": -7200}, {"state": "starting"}, {"clock_ahead_s": 290}, {}
+def test_a_wrong_clock_of_a_plc_is_an_alarm_only_while_it_is_disputed():
+    corrected, disputed = {"clock_ahead_s": -7200}, {"clock_ahead_s": 9, "is_clock_disputed": True}
+    changes = corrected, disputed, {"state": "starting"}, disputed, corrected
     steps, key = [seen(inputs=[INPUT | one]) for one in changes], Key("input_clock", "plc")
     assert run(Conditions({}, {}, 0), *steps) == [(1, key, True), (4, key, False)]
 
@@ -207,7 +208,11 @@ def test_the_certificate_of_a_plc_warns_only_in_its_last_month():
 def test_an_alarm_names_a_renamed_input_once():
     conditions = Conditions({}, {}, 0)
     conditions.source_names = {"input:plc": "oven", "plc": "another"}
-    run(conditions, seen(inputs=[INPUT | {"clock_ahead_s": 7200}]), seen(inputs=[INPUT | {"state": "starting"}]))
+    run(
+        conditions,
+        seen(inputs=[INPUT | {"clock_ahead_s": 7200, "is_clock_disputed": True}]),
+        seen(inputs=[INPUT | {"state": "starting"}]),
+    )
     assert "the source oven (plc) are" in conditions.active[Key("input_clock", "plc")].text
 
 
@@ -307,8 +312,8 @@ def test_a_delay_of_zero_turns_only_the_offline_alarms_off():
 @pytest.mark.parametrize(
     ("observed", "text"),
     [
-        (seen(inputs=[INPUT | {"clock_ahead_s": 7200}]), "2 h 0 min ahead of"),
-        (seen(inputs=[INPUT | {"clock_ahead_s": -7200}]), "2 h 0 min behind"),
+        (seen(inputs=[INPUT | {"clock_ahead_s": 7200, "is_clock_disputed": True}]), "2 h 0 min ahead of"),
+        (seen(inputs=[INPUT | {"clock_ahead_s": -7200, "is_clock_disputed": True}]), "2 h 0 min behind"),
         (seen(inputs=[INPUT | {"certificate_expires_in_s": 7200}]), "2 h 0 min"),
         (seen({"used_bytes": 950, "kept_bytes": 100}), "85%"),
         (seen({"used_bytes": 1500}), "100%"),

@@ -1,14 +1,16 @@
 """Each value of a subscription is published before it is acknowledged, or is in a gap by the gateway's clock."""
 
 import asyncio
-from unittest.mock import AsyncMock, call
+import json
+from unittest.mock import AsyncMock, call, create_autospec
 
 import pytest
 from asyncua import ua
 
 from gateway.connectors.inputs.model import InputError, Sample
-from gateway.connectors.inputs.opcua import dating, device, saved
-from gateway.values.model import BAD
+from gateway.connectors.inputs.opcua import clocks, dating, device, saved
+from gateway.values.model import BAD, GOOD, UNCERTAIN
+from tests.unit.gateway.connectors.inputs.opcua import memory_server
 from tests.unit.gateway.connectors.inputs.opcua.memory_server import BEHIND_MS, Server, T, dated, server_now
 from tests.unit.gateway.connectors.inputs.running import Running, row_of
 from tests.unit.gateway.connectors.inputs.virtual_time import elapsed_ms, in_virtual_time
@@ -17,13 +19,14 @@ from tests.unit.gateway.connectors.inputs.virtual_time import elapsed_ms, in_vir
 @pytest.fixture
 def server(monkeypatch, tmp_path):
     made = Server()
-    made.folder = tmp_path
+    made.folder, made.behind_ms, made.is_confirmed = tmp_path, BEHIND_MS, True
+    monkeypatch.setattr(device, "is_confirmed", lambda _: made.is_confirmed)
     (tmp_path / "inputs").mkdir()
     monkeypatch.setattr("os.fsync", lambda _: None)
     monkeypatch.setattr(device, "Connection", lambda *_: made)
     monkeypatch.setattr(device, "boottime_ms", elapsed_ms)
-    for module in (device, dating):
-        monkeypatch.setattr(module, "utc_ms", lambda: server_now() + BEHIND_MS)
+    for module in (device, dating, clocks):
+        monkeypatch.setattr(module, "utc_ms", lambda: server_now() + made.behind_ms)
     return made
 
 
@@ -70,7 +73,7 @@ async def test_the_buffer_is_ordered_and_the_cover_is_what_the_server_grants(ser
     item = server.items["a"]
     assert (item.SamplingInterval, item.QueueSize, item.DiscardOldest, server.session_ms) == (250, 2400, True, 600_000)
     assert run.device.cover == {"seconds": seconds, "queue": queue, "lifetime_s": 90}
-    assert (run.device.clock_offset, run.device.certificate_end, run.lapses) == (BEHIND_MS, 77, [])
+    assert (run.device.clock_offset(), run.device.certificate_end, run.lapses) == ((BEHIND_MS, False), 77, [])
     await stop(run)
     assert (run.device.cover, server.close_session.called, server.close.called) == (None, False, True)
 
@@ -224,7 +227,10 @@ async def test_a_stray_subscription_is_deleted_unread(server):
 async def test_a_refused_tag_turns_bad_once_and_is_tried_again(server):
     run = await start(server, names="c")
     await server.notify(1)
-    assert (run.samples, run.device.failures) == ([Sample("c", None, T, BAD, "")], {"c": "BadNodeIdUnknown"})
+    assert (run.samples, run.device.failures) == (
+        [Sample("c", None, T + BEHIND_MS, BAD, "")],
+        {"c": "BadNodeIdUnknown"},
+    )
     server.values["c"] = dated(3, T)
     await asyncio.sleep(3)
     await server.notify(1)
@@ -284,3 +290,85 @@ async def test_a_probe_reads_in_a_short_session_and_leaves_nothing(server):
     assert [sample[:3] for sample in await probe.read()] == [("a", 1, T - 9 + BEHIND_MS), ("b", 2, T - 9 + BEHIND_MS)]
     await probe.disconnect(True)
     assert (server.session_ms, server.close_session.called, state_of(server)) == (30_000, True, saved.Saved())
+
+
+def set_back(server, monkeypatch, ms):
+    monkeypatch.setattr(memory_server, "T", memory_server.T - ms)
+    server.behind_ms += ms
+
+
+def rows(run):
+    """Return each sample's value, its time from the test's start by the gateway's clock, and its quality."""
+    return [(sample.value, sample.time - T - BEHIND_MS, sample.quality) for sample in run.samples]
+
+
+@pytest.mark.parametrize("hides_its_time", [False, True])
+@in_virtual_time
+async def test_a_delayed_response_is_no_step_of_the_clock_but_a_step_is_seen(server, monkeypatch, hides_its_time):
+    if hides_its_time:
+        monkeypatch.setattr(device.Nodes, "server_time", create_autospec(device.Nodes.server_time, return_value=0))
+    run = await following(server)
+    delayed = server.message(2, a=dated(5, server_now()))
+    await asyncio.sleep(6)
+    await server.send(delayed)
+    assert (rows(run), run.device.clock_offset()) == ([(5, 2000, GOOD)], (BEHIND_MS, False))
+    set_back(server, monkeypatch, BEHIND_MS)
+    await server.notify(3, a=6)
+    assert (rows(run)[-1], run.device.clock_offset()) == ((6, 9000, GOOD), (2 * BEHIND_MS, False))
+
+
+@in_virtual_time
+async def test_history_and_bad_marks_are_corrected_like_live_values(server):
+    run = await following(server)
+    server.history = {"a": [dated(1, T - 9), dated(3, T + 1500)]}
+    await server.notify(3, a=7)
+    await run.device.mark_lost(run)
+    assert rows(run) == [(3, 1500, GOOD), (7, 2000, GOOD), (None, 3000, BAD), (None, 3000, BAD)]
+
+
+@in_virtual_time
+async def test_a_value_keeps_its_time_over_a_restart_although_the_offset_has_changed(server, monkeypatch):
+    run = await start(server)
+    await server.notify(1, a=1, b=2)
+    first = rows(run)
+    for _ in range(6):
+        await stop(run)
+        set_back(server, monkeypatch, 5000 + BEHIND_MS)
+        run = await start(server)
+        await server.notify(2)
+        assert rows(run) == first
+
+
+@in_virtual_time
+async def test_the_first_values_wait_a_moment_for_the_gateways_clock_to_be_confirmed(server):
+    server.is_confirmed = False
+    run = await start(server)
+    await server.notify(1, a=1)
+    server.is_confirmed = True
+    await asyncio.sleep(1)
+    assert rows(run) == [(1, 1000, GOOD)]
+
+
+@in_virtual_time
+async def test_a_steady_value_is_uncertain_only_while_the_clock_is_disputed(server):
+    server.is_confirmed = False
+    run = await start(server, names="a")
+    await asyncio.sleep(5)
+    await server.notify(1, a=1)
+    assert run.device.clock_offset() == (BEHIND_MS, True)
+    server.is_confirmed = True
+    await server.notify(2)
+    assert rows(run) == [(1, 6000 - BEHIND_MS, UNCERTAIN), (1, 7001, GOOD)]
+    assert run.device.clock_offset() == (BEHIND_MS, False)
+
+
+@pytest.mark.parametrize("text", ["", "7", "[1, 2, 3, 4]", '["KEY", [], {}, {}]', '["KEY", RECORD, [], {"a": 1}]'])
+@in_virtual_time
+async def test_a_damaged_file_of_the_clocks_is_ignored(server, text):
+    await stop(await following(server))
+    path = server.folder / "inputs/plc.clocks"
+    key, record, *_ = json.loads(path.read_text())
+    path.write_text(text.replace("KEY", key).replace("RECORD", json.dumps(record)))
+    run = await start(server)
+    await server.notify(2, a=5)
+    assert rows(run)[0] == (5, 13_000, GOOD)

@@ -5,9 +5,9 @@ from asyncua import ua
 
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.connectors.inputs.opcua import history
-from gateway.connectors.inputs.opcua.dating import Dater
 from gateway.connectors.inputs.opcua.history import Backfill
 from gateway.connectors.inputs.opcua.nodes import Nodes
+from tests.unit.gateway.connectors.inputs.opcua.daters import dater_of
 from tests.unit.gateway.connectors.inputs.opcua.memory_server import Server, T, dated
 from tests.unit.gateway.connectors.inputs.running import Running
 
@@ -17,7 +17,7 @@ SOURCE = T - 500_000
 async def fill(server, names="a"):
     """Fill the 100 ms from T. Return the values, and up to which of those ms some may be missing."""
     sink, ends = Running(None), {Tag(name, f"ns=1;s={name}"): SOURCE + 100 for name in names}
-    missing_to = await Backfill(Nodes(server, {}), sink, Dater("source", 0, {})).fill(ends, T, T + 100)
+    missing_to = await Backfill(Nodes(server, {}), sink, dater_of()).fill(ends, T, T + 100)
     return list(dict.fromkeys(sample.value for sample in sink.samples)), missing_to and missing_to - T
 
 
