@@ -11,6 +11,7 @@ _CONSTANT_FIELDS = "`offered` and `without`"
 # Lines of interface.txt, such as r"cli forebay resend --original\b"
 OF_INTERFACE: dict[str, str] = {
     r"json (.*\.history|api /history \.result|history show )\.(offered|without) ": _CONSTANT_FIELDS,
+    r"problem device_clock_stopped ": "`device_clock_stopped`",
 }
 
 # Differences in the answers to script.py, as "STEP | PATH: ...", such as r"\w+: output show .* \| \.json\.gzip"

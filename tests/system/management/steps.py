@@ -249,7 +249,6 @@ TRIALS = (
         ends="source_uncollected",
         typed=lambda operator, line: operator.run(f"{line} --yes"),
     ),
-    Trial("source add line-oven --topic=line/oven --arrival-time", sets="arrival_time = true"),
     Trial(
         "source add",
         sets="-9999",

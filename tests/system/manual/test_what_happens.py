@@ -81,7 +81,7 @@ def test_a_steady_value_gets_a_row_for_each_poll_but_only_one_by_exception(site,
     assert (found["Speed"], found["Steady"], found["Again"]) == (1, 1, 1 + found["Again/repeat"])
 
 
-def test_a_wrong_device_time_is_stored_but_an_absurd_or_ignored_one_is_replaced(site, postgresql):
+def test_a_first_old_time_is_believed_but_an_absurd_or_ignored_one_is_replaced(site, postgresql):
     started = time.time_ns() // 10**6
     an_hour_early = started - 3_600_000
     site.publish([("plant/press", {"early": 1, "timestamp": an_hour_early})])

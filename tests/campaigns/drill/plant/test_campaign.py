@@ -32,9 +32,9 @@ def run(campaign):
 @pytest.mark.timeout(600)
 def test_wrong_rows_cause_a_notice_and_the_steps_lead_back_to_ok(tmp_path):
     campaign = Incidents(4, tmp_path)
-    campaign.faults = [faults.type_conflict, faults.node_clock_wrong, faults.gateway_down]
-    notices = {"notice: dead_letters", "notice: device_clock", "notice: gateway_was_down"}
-    assert notices | {"the store is full of history", "missing rows", "misdated rows"} <= run(campaign)
+    campaign.faults = [faults.type_conflict, faults.gateway_down]
+    notices = {"notice: dead_letters", "notice: gateway_was_down"}
+    assert notices | {"the store is full of history", "missing rows"} <= run(campaign)
 
 
 @pytest.mark.timeout(600)

@@ -16,7 +16,6 @@ from tests.campaigns.drill.plant.rows.plant import Plant
 
 ANY_SOURCE: Final = "*"
 # A number that is over a day ahead is no date, and is stored as a value.
-CLOCK_ERRORS_MS: Final = (-365 * 24 * HOUR_MS, -2 * HOUR_MS, -10 * MINUTE_MS, 10 * MINUTE_MS, HOUR_MS, 23 * HOUR_MS)
 
 
 class Effect(NamedTuple):
@@ -97,30 +96,6 @@ def numbers_quoted(plant: Plant) -> Iterator[Effect]:
     machine.format = right
 
 
-def _with_clock(plant: Plant, name: str, alarm: str, error_ms: int = 0, stopped_at: int = 0) -> Iterator[Effect]:
-    """The staff can set only some clocks. The step must end the problem of the others."""
-    clock = plant.clocks[name]
-    clock.error_ms, clock.stopped_at = error_ms, stopped_at
-    plant.say("wrong clock", (name, error_ms, stopped_at))
-    yield Effect((alarm,), "Plant/node" if name == "node" else f"plant/{name}")
-    if name != "node" and plant.chance.random() < 0.5:
-        clock.error_ms = clock.stopped_at = 0
-
-
-def clock_wrong(plant: Plant) -> Iterator[Effect]:
-    name = plant.chance.choice(["oven", "kiln"])
-    return _with_clock(plant, name, "device_clock", error_ms=plant.chance.choice(CLOCK_ERRORS_MS))
-
-
-def node_clock_wrong(plant: Plant) -> Iterator[Effect]:
-    return _with_clock(plant, "node", "device_clock", error_ms=plant.chance.choice(CLOCK_ERRORS_MS))
-
-
-def clock_stopped(plant: Plant) -> Iterator[Effect]:
-    name = plant.chance.choice(["oven", "kiln", "node"])
-    return _with_clock(plant, name, "device_clock_stopped", stopped_at=plant.clock.true_ms())
-
-
 def cable_pulled(plant: Plant) -> Iterator[Effect]:
     device = plant.chance.choice(plant.devices)
     device.wanted = False
@@ -196,7 +171,6 @@ WITH_REAL_PROGRAMS: Final[tuple[Fault, ...]] = (
     collector_stopped,
     payloads_unreadable,
     numbers_quoted,
-    node_clock_wrong,
     sequence_gap,
     plc_unreachable,
     gateway_killed,
@@ -206,8 +180,6 @@ FAULTS: Final[tuple[Fault, ...]] = (
     *WITH_REAL_PROGRAMS,
     type_conflict,
     one_payload_unreadable,
-    clock_wrong,
-    clock_stopped,
     cable_pulled,
     topic_mistyped,
     one_topic_invalid,

@@ -43,7 +43,6 @@ class Incidents:
         others = [fault for fault in choices if fault not in (first, faults.store_overflows)]
         self.faults = [first, *chance.sample(others, 1 if is_real else FAULTS_PER_SEED - 1)]
         self._is_full = seed % FULL_EVERY == 0 or first is faults.store_overflows
-        self._reading_changed_at = 0  # by a step, which then is what ends the fault
         self._spoiled: set[WrongRow] = set()  # for good, by earlier faults
 
     def run(self) -> None:
@@ -79,7 +78,6 @@ class Incidents:
         plant.settle()
         ended = plant.clock.true_ms()
         self._follow_steps()
-        ended = max(ended, self._reading_changed_at)
         if effect.needs_resend:
             plant.type(f"forebay resend {plant.telegraf.name} --since {began - MINUTE_MS}")
         plant.run(MINUTE_MS)
@@ -127,8 +125,6 @@ class Incidents:
                 if commands := step_commands(reason):
                     plant.type(commands[attempts[key] % len(commands)], codes=(0, 1))
                     attempts[key] += 1
-                    if reason["code"].startswith("device_clock"):
-                        self._reading_changed_at = plant.clock.true_ms()
         raise AssertionError(f"the steps do not lead back to ok: {health} {plant.ask('alarms')}")
 
 

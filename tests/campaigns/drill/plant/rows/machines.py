@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Final, final
 from zoneinfo import ZoneInfo
 
-from tests.campaigns.drill.plant.clock import Clock, Moment
+from tests.campaigns.drill.plant.clock import Clock
 from tests.campaigns.drill.plant.devices import Sensor
 from tests.campaigns.drill.plant.facts import FIRST_ID, Facts, Value
 from tests.campaigns.drill.plant.network import Network
@@ -38,22 +38,6 @@ def undated(value: int, utc: int) -> str:
 
 def bare(value: int, utc: int) -> str:
     return str(value)
-
-
-@final
-class DeviceClock:
-    """A device's view of the plant's clock. Its times can be wrong; the moments that the drill notes are right."""
-
-    def __init__(self, clock: Clock) -> None:
-        self.error_ms = 0
-        self.stopped_at = 0
-        self._clock = clock
-
-    def true_ms(self) -> int:
-        return self.stopped_at or self._clock.true_ms() + self.error_ms
-
-    def moment(self) -> Moment:
-        return self._clock.moment()
 
 
 @final

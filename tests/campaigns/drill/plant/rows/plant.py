@@ -35,7 +35,7 @@ from tests.campaigns.drill.plant.facts import Facts
 from tests.campaigns.drill.plant.launcher import GatewayProcess
 from tests.campaigns.drill.plant.network import WAIT_S, Network
 from tests.campaigns.drill.plant.rows import activity, machines
-from tests.campaigns.drill.plant.rows.machines import ZONE, DeviceClock, Machine, Plc
+from tests.campaigns.drill.plant.rows.machines import ZONE, Machine, Plc
 from tests.campaigns.drill.plant.rows.models import PASSWORD, USER, ModelDatabase, ModelTelegraf
 from tests.campaigns.drill.plant.rows.peers import RealDatabase, RealTelegraf
 from tests.campaigns.drill.plant.rows.servers import Webhook
@@ -71,7 +71,6 @@ class Plant(contextlib.ExitStack):
         self.webhook = Webhook(self.network)
         self.database = RealDatabase(self.network) if is_real else ModelDatabase(self.network)
         self.plc = Plc(self.network, self.facts, self.clock)
-        self.clocks: dict[str, DeviceClock] = {}
         self.oven = Machine(*self._device("oven"), topic="plant/oven", format=machines.dated)
         self.kiln = Machine(*self._device("kiln"), topic="plant/kiln", format=machines.in_local_time, version=5)
         self.counter = Machine(*self._device("counter"), topic="plant/counter", format=machines.bare)
@@ -81,9 +80,8 @@ class Plant(contextlib.ExitStack):
         self.off: set[Device] = set()  # they measure nothing
         self._manage: tuple[bytes, Gateway] | None = None
 
-    def _device(self, name: str) -> tuple[Network, str, int, Facts, DeviceClock]:
-        self.clocks[name] = DeviceClock(self.clock)
-        return self.network, name, self.port, self.facts, self.clocks[name]
+    def _device(self, name: str) -> tuple[Network, str, int, Facts, Clock]:
+        return self.network, name, self.port, self.facts, self.clock
 
     def say(self, event: str, detail: object = "") -> None:
         self.seen[event] += 1

@@ -16,6 +16,7 @@ from gateway.common.problems.problem import OFFLINE_AFTER, filled, parameters
 from gateway.common.settings.groups.collector import CollectorRule
 from gateway.common.settings.groups.source import SourceRule
 from gateway.common.status.diagnostics import Route, Session
+from gateway.values.clocks.device_clock import DeviceClock
 from tests.support.appliance.pair_status import pair_status
 from tests.support.core.timed_client import TimedClient
 from tests.support.mqtt import wire_format as mqtt
@@ -171,6 +172,12 @@ def devices_in_doubt(plant):
     questions = plant.b.router.port(ConversionPort).watch.questions
     questions["line/oven"] = "id"
     return questions.clear
+
+
+def device_clock(plant):
+    clock = plant.b.router.port(ConversionPort).watch.wrong_clocks["line/oven"] = DeviceClock()
+    clock.offsets.measure(7_200_000, 7_200_000, plant.utc, False)
+    return lambda: clock.offsets.measure(7_200_000, 7_200_000, plant.utc, True)
 
 
 def of_table(problem, **fields):
@@ -448,8 +455,7 @@ CASES = {
     "count_restarted": of_table(catalogue.COUNT_RESTARTED, names="total", name="total", counter="total"),
     "named_field_stopped": of_table(catalogue.NAMED_FIELD_STOPPED, names="Pressure"),
     "number_became_text": values(lambda utc: '{"temp": "182.5 C"}'),
-    "device_clock": values(lambda utc: f'{{"temp": 1, "timestamp": {utc - 7_200_000}}}'),
-    "device_clock_stopped": values(lambda utc: f'{{"temp": {utc % 997}, "timestamp": 1767225600000}}'),
+    "device_clock": device_clock,
     "publish_qos0": scene(route={"qos": (0,)}),
     "publish_qos0_stored": scene(route={"qos": (0,)}, gateway={"store_qos0": True}),
     "sparkplug_not_raised": scene(route={"qos": (0,), "topic": "spBv1.0/g/NDATA/n"}, gateway={"bridge": False}),
