@@ -26,7 +26,7 @@ def test_new_marks_follow_a_mark_of_0_7_0_and_overwrite_nothing(influxdb, mock):
     influxdb.write(f"{series} number=1i,log_offset=2i,complete_until={now_ms}i {base}\n{series} receipt=2i {base - 3}")
     with client_of(influxdb, url=influxdb.url(mock.server_port)) as client:
         mark = Mark(1, 2, now_ms)
-        assert client.inspect("w", mark, {2}) == Found(mark, {2})
+        assert client.inspect("w", mark, {2}) == Found(mark, {2}, no_delete_reason="this server cannot delete points")
         for number in (258, 514, 770):  # of one slot
             mark = Mark(number - 1, number, now_ms)
             client.write_mark("w", mark)

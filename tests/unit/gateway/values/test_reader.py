@@ -438,7 +438,7 @@ def test_reader_never_raises_and_no_value_overwrites_another(seed):
         for _ in range(chance.choice([0, 0, 0, 1, 3])):
             data[chance.randrange(len(data))] = chance.randrange(256)
         result = result_of(bytes(data), decimal_comma=chance.random() < 0.5, time_field=chance.choice(["", "a/0"]))
-        assert bool(result.error) != bool(result.values)
+        assert bool(result.error) != bool(result.values or result.outline.lists)
         json.dumps([doubt.as_record() for doubt in explain("a", bytes(data), ARRIVED).doubts.values()])
         assert len({(value.name, value.time) for value in result.values}) == len(result.values), data
         assert all(value.name for value in result.values), data

@@ -4,7 +4,8 @@ import uuid
 
 import pytest
 
-from tests.support.hinted_rows import Plant
+from gateway.values.reader import read
+from tests.support.hinted_rows import START, Plant
 
 
 def present(plant):
@@ -115,3 +116,9 @@ def test_a_payload_that_lists_other_tags_or_devices_ends_no_element(item):
     plant.send([item])
     plant.send([{"name": "speed", "value": 60}])
     assert plant.marked() == []
+
+
+@pytest.mark.parametrize("payload", [b"[]", b'{"alarms": []}'])
+def test_empty_list_that_ends_nothing_is_no_unreadable_message(payload):
+    result = read("plant/alarms", payload, START)
+    assert (result.error, result.values) == ("", [])
