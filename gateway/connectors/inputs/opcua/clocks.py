@@ -6,7 +6,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Final, final
 
-from gateway.common.base.clock_steps import NO_STEPS, corrected
+from gateway.common.base.clock_steps import Steps, corrected
 from gateway.common.settings.groups.input import FROM_GATEWAY, InputRow
 from gateway.common.util.files import replace
 from gateway.common.util.times import utc_ms
@@ -30,7 +30,7 @@ class Clocks:
         self._row, self._key = row, f"{row.address} {row.time_from} {row.own_times}"
         self._sampling_ms = row.interval if row.sampling is None else row.sampling
         self._is_confirmed = False
-        self._loaded_steps = NO_STEPS  # with which the last process has ended
+        self._loaded_steps: Steps | None = None  # with which the last process has ended
 
     def measure(self, least: int, most: int, is_confirmed: bool) -> None:
         """Take the bounds of the gateway's time minus the server's."""
@@ -38,7 +38,11 @@ class Clocks:
         must_convert = self._row.time_from == FROM_GATEWAY or now - most < EARLIEST_MS
         if self._row.own_times and not must_convert:
             least = most = 0
+        self.server.held_at = self._unread_from()  # a value that waits may be of this setting or of a new one
         self.server.measure(least, most, now, is_confirmed or must_convert)
+
+    def _unread_from(self) -> int:
+        return self.read_to - self._sampling_ms - FEW_MS
 
     def most_wrong(self) -> Offsets:
         all_offsets = [self.server, *(clock.offsets for clock in self._relayed.values())]
@@ -48,14 +52,17 @@ class Clocks:
         return corrected(utc_ms() - self.measured, self.server.steps)
 
     def date_server(self, time: int, may_be_reread: bool = False) -> Dating:
-        """If the clock was set while the value may have waited, the earlier setting gives a repeat its first time."""
+        """If the clock was set while the value may have waited, the earliest time hides no later value."""
         possible = self.server.candidates(time, max(self.now(), utc_ms()))
         if not possible:
             return Dating(self.server.steps, not self._row.own_times)
-        waiting = [steps for steps in possible if corrected(time, steps) >= self.read_to - self._sampling_ms - FEW_MS]
-        if may_be_reread and waiting and self._loaded_steps in possible and self._loaded_steps not in waiting:
-            return Dating(self._loaded_steps, True)
-        return Dating(waiting[-1] if waiting else possible[0], len(waiting) > 1 or self.server.disputed != 0)
+        waiting = [steps for steps in possible if corrected(time, steps) >= self._unread_from()]
+        loaded = self._loaded_steps
+        if may_be_reread and waiting and loaded is not None and loaded not in waiting:
+            if corrected(time, loaded) <= self.read_to + FEW_MS:  # the last process may have published it
+                return Dating(loaded, True)
+        earliest = min(waiting, key=lambda steps: corrected(time, steps), default=possible[0])
+        return Dating(earliest, len(waiting) > 1 or self.server.disputed != 0)
 
     def date_source(self, name: str, time: int, received: int, is_old: bool, is_first: bool) -> Dating:
         """A source time is by the server's clock, unless it tells otherwise. ``received`` is its server time."""
@@ -95,7 +102,6 @@ class Clocks:
             if key == self._key:
                 self.server.load(server)
                 self._loaded_steps = self.server.steps
-                self.server.held_at = max(self.server.held_at, read_to)
                 for name in {tag.name for tag in self._row.tags} & set(first_times):
                     given, dated, is_unsure = first_times[name]
                     self.first_times[name] = int(given), int(dated), bool(is_unsure)
