@@ -156,7 +156,7 @@ class ValueTable:
     def _read(self, entry: Entry) -> list[Values]:
         if self._options is None or is_sparkplug(entry.topic.encode()):
             return [_plain(entry.payload)]
-        options, tags = self._rules(entry)
+        options, tags, outdated = self._rules(entry)
         options = self.hinted(entry, options)
         result = read(entry.topic, entry.payload, entry.time or 0, entry.clock == "synchronised", options)
         if result.error:
@@ -168,7 +168,7 @@ class ValueTable:
             for value in result.values:
                 value.time -= value.shift
         shared = {"note": "; ".join(result.notes), **_series_of(tags)}
-        return [_row_of(value, shared) for value in tagged_values(tags, result.values)]
+        return [_row_of(value, shared) for value in tagged_values(tags, result.values) if value.name not in outdated]
 
     def hinted(self, entry: Entry, options: Options) -> Options:
         """Return the options for the next plain message, with the gateway's hints or else with its own."""

@@ -67,7 +67,8 @@ def message_of(packet: Publish) -> Message:
     superseded: list[bytes] = []
     if original is not None and _SUPERSEDED in packet.payload:
         superseded = [point.removeprefix(_SUPERSEDED) for point in points if point.startswith(_SUPERSEDED)]
-        points = [point for point in points if not point.startswith(_SUPERSEDED)]
+        withdrawn = set(superseded)
+        points = [point for point in points if not point.startswith(_SUPERSEDED) and point not in withdrawn]
     if gateway:
         points, superseded = of_gateway(points, gateway), of_gateway(superseded, gateway)
     return Message(

@@ -4,7 +4,7 @@ Today's rules are in ``Limits``, and serve every message since the last change. 
 asks the stored revisions (gateway/broker/history/revisions). docs/design/revisions.md explains the rule.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final, NamedTuple, final
 
 from mypy_extensions import i64
@@ -30,6 +30,7 @@ BY_TIME: Final = 0  # in place of an offset
 class Rules(NamedTuple):
     options: Options
     tags: TopicTags | None
+    outdated: Collection[str] = ()  # the names that an answer about devices has since taken from the topic
 
     def stored_topic(self, topic: str) -> str:
         """Return the topic under which the values of a message on ``topic`` are stored."""
@@ -91,8 +92,8 @@ class Past:
         self.end_utc: int = 0
         # It takes the destination's name and a topic, and returns None for a destination that it does not know.
         self.look_up: Callable[[str, str, Place], Rules | None] | None = None
-        # It takes that name, a topic and an offset, and returns each ``device_field`` that the rows may have had.
-        self.former_device_fields: Callable[[str, str, int], list[str]] | None = None
+        # It takes that name, a topic and an offset, and returns the ``fields`` and ``outdated`` of a later answer.
+        self.before_answer: Callable[[str, str, int], tuple[list[str], set[str]]] | None = None
 
     def may_include(self, message: Message, arrived: int) -> bool:
         """Tell cheaply whether a message may have other rules than today's."""

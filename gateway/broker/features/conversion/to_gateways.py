@@ -66,7 +66,7 @@ def waiting_property(core: Core, arrived: int, now: i64) -> bytes:
 def _encoded_rules(core: Core, connection: Connection, message: Message, arrived: int, synchronised: bool) -> bytes:
     topic = message.topic.decode()
     rules: Rules = plain_values.rules_for(core, connection, message, topic, arrived, DEFAULTS, receiver="")
-    options, tags = rules
+    options, tags, _ = rules
     if SPARKPLUG in topic:
         options = _with_layout(core, message, options)
     if tags is None and options == DEFAULTS:

@@ -30,6 +30,7 @@ class Answered(NamedTuple):
 
     offset: int  # the rows of the messages before it may have had other names
     fields: list[str]  # each ``device_field`` by which they may have been written
+    outdated: set[str]  # the names under which only the gateway's own messages before it still have rows
 
 
 @final
@@ -74,8 +75,10 @@ class Book:
             of_line = rules_of_line(place.line_rules, topic)
             own = DEFAULTS if place.ends else texts.options(self.own.at(place.for_options, place.arrived))
             return of_line if own is DEFAULTS else Rules(combined(own, of_line.options), of_line.tags)
+        answered = self.answered.get(topic)
+        outdated = answered.outdated if answered is not None and 0 < place.for_options < answered.offset else ()
         if place.ends:
-            return rules_of_ends(place.ends)
+            return rules_of_ends(place.ends)._replace(outdated=outdated)
         filters = self.filters_of(topic)
         of_sources = DEFAULTS
         for filter in filters.with_options:
@@ -86,17 +89,19 @@ class Book:
         for filter in filters.with_tags:
             digest = self.tags[filter].at(place.for_tags, place.arrived)
             if digest != UNSET:
-                return Rules(options, texts.tag_set(filter, digest).for_topic(topic))
-        return Rules(options, None)
+                return Rules(options, texts.tag_set(filter, digest).for_topic(topic), outdated)
+        return Rules(options, None, outdated)
 
     def backdate_device_field(self, topic: str, offset: int, texts: Texts) -> None:
         """Read all of a topic's messages by today's ``device_field``. Each keeps its other options and its tags."""
         timeline = self.options[topic]
         earlier = self.answered[topic].fields if topic in self.answered else []
-        used = [texts.options(step.digest).device_field for step in timeline.by_offset]
+        widest_first = (self.options[filter] for filter in reversed(self.filters_of(topic).with_options))
+        used = [texts.options(step.digest).device_field for one in widest_first for step in one.by_offset]
         latest_first = list(dict.fromkeys(["", *reversed(used), *earlier]))
-        self.answered[topic] = Answered(offset, latest_first[:FORMER_FIELDS_MAX])
-        timeline.replace_each(lambda digest: texts.add_options(texts.options(digest)._replace(device_field=used[-1])))
+        self.answered[topic] = Answered(offset, latest_first[:FORMER_FIELDS_MAX], set())
+        answer = texts.options(timeline.latest).device_field
+        timeline.replace_each(lambda digest: texts.add_options(texts.options(digest)._replace(device_field=answer)))
 
     def forget_oldest(self) -> None:
         """The book must have some change."""
@@ -129,7 +134,7 @@ class Book:
             "forgotten_until": self.forgotten_until,
             "removed_at": self.removed_at,
         }
-        return json.dumps(content, separators=(",", ":")).encode()
+        return json.dumps(content, separators=(",", ":"), default=sorted).encode()
 
 
 def unpack_book(packed: bytes) -> Book:
@@ -138,7 +143,8 @@ def unpack_book(packed: bytes) -> Book:
     book.own = unpack_timeline(content["own"])
     book.options = {filter: unpack_timeline(steps) for filter, steps in content["options"].items()}
     book.tags = {filter: unpack_timeline(steps) for filter, steps in content["tags"].items()}
-    book.answered = {topic: Answered(*answered) for topic, answered in content.get("answered", {}).items()}
+    for topic, (offset, fields, outdated) in content.get("answered", {}).items():
+        book.answered[topic] = Answered(offset, fields, set(outdated))
     book.forgotten_until, book.removed_at = int(content["forgotten_until"]), int(content["removed_at"])
     return book
 

@@ -28,7 +28,7 @@ class RevisionKeeper:
         if self.revisions.damaged:
             log.warning("the record of earlier reading options and tags is damaged: today's apply to all messages")
         port.past.look_up = self.revisions.look_up
-        port.past.former_device_fields = self.revisions.former_device_fields
+        port.past.before_answer = self.revisions.before_answer
         self._publish()
 
     def configure(self, settings: Settings) -> None:
@@ -63,6 +63,12 @@ class RevisionKeeper:
         """Correct the whole past of a source that has just this topic. Call ``save`` later."""
         offset = self._port.present(self._now()).offset
         self.revisions.books[receiver].backdate_device_field(topic, offset, self.revisions.texts)
+        self._is_corrected = True
+
+    def note_outdated(self, topic: str, names: set[str]) -> None:
+        """Record the names that an answer has taken from a topic. Call ``save`` later."""
+        for book in (book for book in self.revisions.books.values() if topic in book.answered):
+            book.answered[topic].outdated.update(names)
         self._is_corrected = True
 
     def _corrections_for(

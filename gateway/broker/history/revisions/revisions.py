@@ -178,9 +178,9 @@ class Revisions:
         book = self.books.get(receiver)
         return None if book is None else book.rules(receiver, topic, place, self.texts)
 
-    def former_device_fields(self, receiver: str, topic: str, offset: int) -> list[str]:
+    def before_answer(self, receiver: str, topic: str, offset: int) -> tuple[list[str], set[str]]:
         answered = self.books[receiver].answered.get(topic) if receiver in self.books else None
-        return answered.fields if answered is not None and offset < answered.offset else []
+        return (answered.fields, answered.outdated) if answered and offset < answered.offset else ([], set())
 
     def as_sent_to(self, receiver: str) -> RulesOf:
         book = self.books.get(receiver) or self.books[NOBODY]

@@ -10,7 +10,7 @@ from collections import Counter, deque
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP
 from gateway.broker.core.model.history_coverage import Coverage, HistoryHole
@@ -34,6 +34,7 @@ from gateway.broker.services.resend.rereading import Rereading
 from gateway.broker.services.resend.retained_source import RetainedLog
 from gateway.broker.services.resend.waiting import PATIENCE_MS, StoppedError, Waits
 from gateway.broker.services.resend.window import Window
+from gateway.broker.services.series.service import SeriesEnds
 from gateway.common.base.carried_decisions import AS_NEW, BY_ARRIVAL, encode_reading, ends_in, reading_in
 from gateway.common.base.commands import is_command
 from gateway.common.base.destinations import describe
@@ -248,6 +249,9 @@ class ResendJob:
     async def _copy_history(self, history: Keeper) -> None:
         state, coverage = self.state, self._port.coverage
         await self._flush(history)
+        if "answered_topic" in state:
+            series_ends = cast(SeriesEnds, self._context.service("series ends"))
+            await series_ends.follow_answer(state["answered_topic"], history.data_dir)
         if (kept_since := self._port.kept_since(state["queues"])) > state["from"]:
             state["kept_since"] = kept_since
         self._note_missing(coverage.lacks(state["from"], state["to"] + MARGIN_MS))

@@ -50,7 +50,7 @@ class StoredValues:
             result = self._read_sparkplug(message, kind, stored.arrived, is_synchronised, options, only_name)
         else:
             return Result()
-        result.values = tagged_values(rules.tags, result.values)
+        result.values = [one for one in tagged_values(rules.tags, result.values) if one.name not in rules.outdated]
         return result
 
     def pairs(self, stored: StoredMessage, topic: str, rules: Rules) -> Iterator[tuple[Value, Value]]:
@@ -60,12 +60,11 @@ class StoredValues:
     def outcomes(self, stored: StoredMessage, topic: str, rules: Rules) -> Iterator[tuple[Value, Value | None]]:
         """Like ``pairs``, with None for each value that is not stored."""
         values = self.of(stored, topic, Rules(rules.options, None)).values
-        if rules.tags is None:
-            yield from ((value, value) for value in values)
-            return
-        tagging = Tagging(rules.tags)
-        tagging.begin(addresses_of(values))
-        yield from ((value, tagging.tagged(value)) for value in values)
+        tagging = None if rules.tags is None else Tagging(rules.tags)
+        if tagging is not None:
+            tagging.begin(addresses_of(values))
+        outcomes = ((value, value if tagging is None else tagging.tagged(value)) for value in values)
+        return ((read, tagged) for read, tagged in outcomes if tagged is None or tagged.name not in rules.outdated)
 
     def _read_sparkplug(
         self, message: Unnamed, kind: str, arrived: int, is_synchronised: bool, options: Options, only_name: str
