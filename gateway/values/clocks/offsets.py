@@ -11,7 +11,7 @@ from typing import Any, Final, final
 from gateway.common.base.clock_steps import NO_STEPS, Steps, corrected
 
 FEW_MS: Final = 4000  # by which a clock may differ from its offset
-DRIFT_MS: Final = 6000  # a larger change is a new setting
+DRIFT_MS: Final = 5000  # a larger change is a new setting
 _ZONE_MS: Final = 900_000  # time zones differ by multiples of this
 _NEAR_ZONE_MS: Final = 2000
 _STEPS_MAX: Final = 4

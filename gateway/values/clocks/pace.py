@@ -96,7 +96,7 @@ class Pace:
         is_round = self.time % _MINUTE_MS == 0 and period % _MINUTE_MS == 0
         if is_round:
             return 0 <= self.least_lag <= 2 * period + FEW_MS
-        return -FEW_MS <= self.least_lag - period <= FEW_MS + period // 10
+        return period > FEW_MS and -FEW_MS <= self.least_lag - period <= FEW_MS + period // 10
 
     def shows_present_block(self, arrived: int) -> bool:
         """Tell whether its time is the start of the present minute or quarter of an hour, or of a similar block."""

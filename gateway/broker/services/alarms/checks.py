@@ -19,7 +19,7 @@ from gateway.common.status.outputs import FAILING, PAUSED, STARTING, OutputStatu
 from gateway.common.status.pair import SPLIT, PairStatus
 from gateway.common.status.report import PROOF_UNVERIFIED
 from gateway.common.status.uplinks import UPLINK_UP, UplinkStatus
-from gateway.common.util.units import size, span
+from gateway.common.util.units import ahead_or_behind, size, span
 
 STALLED_S: Final = 60  # without progress of a Sparkplug replay
 RECONNECT_S: Final = 60  # that a line gets after this gateway has started
@@ -227,6 +227,4 @@ def _input(row: InputStatus, after_ms: int, active: Active) -> Iterator[Found]:
     if 0 < left_s < WARN_S:  # the gateway itself trusts the fingerprint, whatever the date
         yield catalogue.INPUT_CERTIFICATE_EXPIRING.found(name, left=span(1000 * left_s))
     if row.get("is_clock_disputed"):
-        ahead_s = row["clock_ahead_s"]
-        direction = "ahead of" if ahead_s > 0 else "behind"
-        yield catalogue.INPUT_CLOCK.found(name, difference=f"{span(1000 * abs(ahead_s))} {direction}")
+        yield catalogue.INPUT_CLOCK.found(name, difference=ahead_or_behind(1000 * row["clock_ahead_s"]))
