@@ -146,7 +146,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
         lambda settings: settings.output or settings.uplink or any(rule.exact_times for rule in settings.collector),
     ),
     Registration(
-        "hints",
+        "site zone",
         "gateway.broker.services.site_zone:SiteZone",
         lambda settings: settings.output or settings.uplink or settings.collector or settings.mapping,
     ),

@@ -76,7 +76,7 @@ class DeviceClock:
     def date_old(self, time: int, arrived: int) -> Dating:
         """Date a message from a buffer, or one that is sent again."""
         if time == self.frozen_at:
-            return _at_arrival(time, arrived, False)
+            return _at_arrival(time, arrived, True)
         if time in self._guesses:
             return self._guesses[time]
         if abs(arrived - time - self.offsets.offset) <= DRIFT_MS:
@@ -122,10 +122,12 @@ class DeviceClock:
         return is_known and abs(arrived - time) > FEW_MS
 
     def _measure(self, lag: int, arrived: int, runs_on: bool, is_confirmed: bool) -> None:
+        """A clock falls behind at once, or drifts by up to 1 ms a second. A lag that grows faster is a queue's."""
         offsets, pace = self.offsets, self.pace
         late = lag - offsets.offset
         self._off_since = 0 if abs(late) <= FEW_MS else self._off_since or arrived
-        has_lasted = min(pace.steady_ms, arrived - self._off_since) >= _DELAY_MS
+        may_be_clock = pace.is_sudden or pace.least_lag - offsets.offset - FEW_MS <= (arrived - offsets.held_at) // 1000
+        has_lasted = may_be_clock and min(pace.steady_ms, arrived - self._off_since) >= _DELAY_MS
         if abs(late) <= FEW_MS:
             offsets.measure(lag, lag, arrived, is_confirmed)
         elif abs(lag) <= FEW_MS and (late < 0 or not runs_on) and not pace.is_backlog():  # it was set right

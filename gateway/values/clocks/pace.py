@@ -19,6 +19,7 @@ _RUN_MS: Final = 2000  # in which even a slow backlog gains more than the jitter
 _STEADY_MS: Final = 30_000  # and so many messages prove a lag that varies by seconds
 _STEADY_MESSAGES: Final = 10
 _STRAYS_MAX: Final = 10
+_VOTES_MAX: Final = 8
 _MINUTE_MS: Final = 60_000
 _BLOCKS_MS: Final = (60_000, 300_000, 600_000, 900_000, 1_800_000, 3_600_000)
 
@@ -39,6 +40,7 @@ class Pace:
         self._arrived: int = 0  # of the first message with that time
         self._pause: int = 0  # before that message
         self._period: int = 0  # likewise, by the device's clock
+        self._period_votes: int = 0  # so that a lost message or a stop changes nothing
         self._run_lag: int = 0
         self._run_ms: int = 0
         self._run_messages: int = 0
@@ -70,6 +72,7 @@ class Pace:
             self._steady_lag, self.steady_ms, self._steady_messages = lag, 0, 1
             self.has_gone_back = self._period < (self._pause - FEW_MS if comes_as_usual else 0)
             self.is_sudden = is_first or abs(self._pause - self._period) > FEW_MS
+        self._period_votes = min(max(self._period_votes + (1 if self._fits_period(lag) else -1), 0), _VOTES_MAX)
         if self.keeps_pace():
             self.strays = self._leaps = 0
         if abs(lag - offset) <= FEW_MS:
@@ -92,11 +95,7 @@ class Pace:
 
     def stamps_period(self) -> bool:
         """Tell whether a right clock explains the lag, since each message has the beginning of its period."""
-        period = self._period
-        is_round = self.time % _MINUTE_MS == 0 and period % _MINUTE_MS == 0
-        if is_round:
-            return 0 <= self.least_lag <= 2 * period + FEW_MS
-        return period > FEW_MS and -FEW_MS <= self.least_lag - period <= FEW_MS + period // 10
+        return self._period_votes > 0
 
     def shows_present_block(self, arrived: int) -> bool:
         """Tell whether its time is the start of the present minute or quarter of an hour, or of a similar block."""
@@ -108,6 +107,12 @@ class Pace:
         self._steady_lag += step_ms
         self._run_lag += step_ms
         self.least_lag += step_ms
+
+    def _fits_period(self, lag: int) -> bool:
+        period = self._period
+        if self.time % _MINUTE_MS == 0 and period % _MINUTE_MS == 0:
+            return 0 <= lag <= 2 * period + FEW_MS
+        return period > FEW_MS and -FEW_MS <= lag - period <= FEW_MS + period // 10
 
     def _slack(self) -> int:
         return _JITTER_MS + (1000 if self.time % 1000 == 0 and self._period % 1000 == 0 else 0)

@@ -11,7 +11,7 @@ from gateway.common.base.hints import Hints
 from gateway.common.base.stamp import DAY_MS
 from gateway.common.base.value_options import DEFAULTS
 from gateway.values.clocks.device_clock import Dating, DeviceClock
-from gateway.values.clocks.offsets import FEW_MS, is_device_at_fault
+from gateway.values.clocks.offsets import FEW_MS, Offsets, is_device_at_fault
 from gateway.values.hinted import follows_clock
 from gateway.values.model import Result
 from gateway.values.times import FUTURE_MS, PAST_MS, Clock
@@ -60,6 +60,8 @@ class TopicDating:
         if options.own_times or may_be_forecast or view.reading.result.has_relative_times:
             return
         clock = _clock_of(memory, view, False)
+        if clock.is_relative and clock.offsets.offset > 0:  # 0.10.0 has stored each steady delay as an offset
+            clock.offsets = Offsets()
         clock.is_relative = False
         if arrival.is_retransmitted or arrival.awaits_clock:
             dating = clock.date_old(time, arrived)

@@ -45,14 +45,18 @@ def hints_for(
         if source.kind == NBIRTH and connection is not None and not is_relayed(connection):
             _measure_birth(clock, arrived - time, now - connection.opened_at, arrived, confirmed)
         dating = clock.date_new(time, arrived, confirmed)
-        if source.kind > DBIRTH and clock.may_be_frozen(arrived):  # a node sends only what has changed
+        if source.kind > DBIRTH and memory.first_of_time[0] != time:
+            memory.first_of_time = (time, source.topic)
+        elif memory.first_of_time[1] == source.topic and clock.may_be_frozen(arrived):  # a node sends only changes
             dating = clock.date_frozen(arrived)
         state.watch.dating.note_witness(clock)
     else:
         dating = clock.date_old(time, arrived)
     memory.note_clock(clock)
-    state.watch.account(memory, arrived)
-    save_watch(core, state, now)
+    memory.heard = arrived
+    if memory.is_unsaved:
+        state.watch.account(memory, arrived)
+        save_watch(core, state, now)
     return _packed(dating)
 
 

@@ -1,5 +1,6 @@
 """A device's clock is compared with the arrivals, so that a buffer gets its true times."""
 
+import json
 from datetime import UTC, datetime
 
 import pytest
@@ -137,3 +138,14 @@ def test_date_and_time_in_two_fields_date_a_buffered_reading():
         (name, plant.now // 1000 * 1000, 192) for name in ("date", "time", "level")
     ]
     assert level_in(plant.send(dated(600_000), 2)).time == plant.now // 1000 * 1000 - 600_000
+
+
+def test_delay_that_an_earlier_release_has_stored_moves_no_time():
+    plant = Plant()
+    plant.send(lambda now: {"ts": now, "level": 1})
+    ((key, row),) = plant.stored.items()
+    plant.stored[key] = json.dumps(json.loads(row) | {"clocks": {"": [-902_000, False]}}).encode()
+    plant.restart()
+    for _ in range(6):
+        row = level_in(plant.send(lambda now: {"ts": now - 902_000, "level": 1}, 900))
+        assert (row.time, row.quality) == (plant.now - 902_000, 192)

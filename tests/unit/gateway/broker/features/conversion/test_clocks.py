@@ -111,6 +111,25 @@ def test_delay_is_no_clock_error(time_at, pause):
     assert [(row.time, row.quality) for row, _ in played] == [(time_at(sent), 192) for _, sent in played]
 
 
+def test_meter_that_stamps_its_period_keeps_its_times_after_a_lost_message():
+    plant, period = ClockPlant(), 45_000
+    meter = connected(plant, PlainDevice, 0)
+    play(plant, meter, lambda now: now - period, pause=period)
+    plant.b.advance(period)
+    assert errors(play(plant, meter, lambda now: now - period, pause=period, first=20)) == {(-period, 192)}
+
+
+def test_devices_of_one_scan_keep_its_time():
+    plant = ClockPlant()
+    node, names = connect(plant.b, "node", clean=True, expiry=0), [f"d{number}" for number in range(10)]
+    node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, plant.now), 0)
+    scanned = plant.now + 10
+    for seq, name in enumerate(names, 1):
+        plant.b.advance(1000)
+        node.put(f"spBv1.0/g/DDATA/n/{name}", spb_bytes.payload(spb_bytes.metric("level", 5), time=scanned, seq=seq), 0)
+    assert {row[1:] for row in plant.rows()} == {(scanned, 192)}
+
+
 @KINDS
 def test_right_clock_behind_a_growing_queue_keeps_its_times(kind):
     plant = ClockPlant()
@@ -121,7 +140,7 @@ def test_right_clock_behind_a_growing_queue_keeps_its_times(kind):
     def time_at(now):
         return now - min((now - began) // 2, 20_000)
 
-    played = play(plant, device, time_at, count=100, first=20)
+    played = play(plant, device, time_at, count=400, first=20)
     assert [(row.time, row.quality) for row, _ in played] == [(time_at(sent), 192) for _, sent in played]
 
 
