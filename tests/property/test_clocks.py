@@ -21,7 +21,7 @@ ERRORS_MS = [9000, 45_000, 240_000, HOUR, 20 * HOUR, 40 * DAY, 700 * DAY]
 class World:
     """One device that takes a reading at each pause, and sends it, or keeps it during an outage."""
 
-    def __init__(self, seed, kind, is_right):
+    def __init__(self, seed, kind, is_right, stamps_period):
         self.chance = chance = random.Random(f"{seed} {kind}")
         self.plant = ClockPlant()
         self.kind = kind
@@ -29,6 +29,7 @@ class World:
         self.pause = chance.choice([1000, 1000, 2000, 5000, 15_000, 30_000])
         self.error = 0.0 if is_right else float(self._wrong_error())
         self.drift = 0 if is_right else chance.choice([0, 1e-4, -1e-4, 5e-4, -5e-4])
+        self.age = self.pause if stamps_period else 0  # of a reading's time, when it is taken
         self.true_times, self.sent = {}, []
         self.device.connect(self.clock())
 
@@ -46,8 +47,8 @@ class World:
         self.plant.b.advance(self.pause + self.chance.randrange(-20, 20))
         self.error += self.drift * self.pause
         reading = len(self.true_times) + 1
-        self.true_times[reading] = self.plant.now
-        return reading, self.clock()
+        self.true_times[reading] = self.plant.now - self.age
+        return reading, self.clock() - self.age
 
     def run(self, count):
         for _ in range(count):
@@ -80,8 +81,8 @@ class World:
         return [row for row in self.plant.rows() if row.reading > (self.kind != "node")]
 
 
-def play(seed, kind, is_right=False):
-    world = World(seed, kind, is_right)
+def play(seed, kind, is_right=False, stamps_period=False):
+    world = World(seed, kind, is_right, stamps_period)
     world.run(30)
     while len(world.true_times) < READINGS:
         if world.chance.random() < 0.2 and not is_right:
@@ -106,10 +107,11 @@ def test_each_reading_has_one_row_at_its_true_time(seed, kind):
     assert in_order == sorted(errors)
 
 
+@pytest.mark.parametrize("stamps_period", [False, True])
 @pytest.mark.parametrize("kind", ["node", "ms", "ISO 8601"])
-@pytest.mark.parametrize("seed", SEEDS[:1])
-def test_right_clock_keeps_its_exact_times(seed, kind):
-    world = play(seed, kind, is_right=True)
+@pytest.mark.parametrize("seed", SEEDS[::2])
+def test_right_clock_keeps_its_exact_times(seed, kind, stamps_period):
+    world = play(seed, kind, is_right=True, stamps_period=stamps_period)
     assert {row.reading: (row.time, row.quality) for row in world.judged() if row.reading > 1} == {
         reading: (time, 192) for reading, time in world.true_times.items() if reading > 1
     }

@@ -11,6 +11,7 @@ from gateway.broker.core.model.line_contacts import LineFacts
 from gateway.broker.core.model.line_names import LOGINS_MAX, LineNames
 from gateway.broker.features.conversion import line_series
 from gateway.broker.features.conversion.line_series import LineSeries
+from gateway.broker.features.conversion.rules_in_force import Rules
 from gateway.broker.history.revisions.line_rules import rules_of_line
 from gateway.common.base.line_marks import pack_rules, unpack_mark
 from gateway.common.base.source_tags import TagRule, TopicTags
@@ -89,9 +90,8 @@ def test_rules_arrive_whole_and_a_moved_series_gets_the_uplinks_prefix():
     ],
 )
 def test_invalid_rules_and_marks_count_as_none(record):
-    assert (
-        rules_of_line(zlib.compress(json.dumps(record).encode()), "t") == rules_of_line(b"?", "t") == (DEFAULTS, None)
-    )
+    assert rules_of_line(zlib.compress(json.dumps(record).encode()), "t") == Rules(DEFAULTS, None)
+    assert rules_of_line(b"?", "t") == Rules(DEFAULTS, None)
     assert unpack_mark(b"[]") is unpack_mark(b"{") is None
 
 
