@@ -112,6 +112,5 @@ def test_each_reading_has_one_row_at_its_true_time(seed, kind):
 @pytest.mark.parametrize("seed", SEEDS[::2])
 def test_right_clock_keeps_its_exact_times(seed, kind, stamps_period):
     world = play(seed, kind, is_right=True, stamps_period=stamps_period)
-    assert {row.reading: (row.time, row.quality) for row in world.judged() if row.reading > 1} == {
-        reading: (time, 192) for reading, time in world.true_times.items() if reading > 1
-    }
+    exact = [(reading, time, 192) for reading, time in world.true_times.items() if reading > 1]
+    assert sorted(row for row in world.judged() if row.reading > 1) == exact

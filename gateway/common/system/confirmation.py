@@ -6,7 +6,7 @@ The gateway's processes note in one file how near another clock, a *witness*, ha
 import contextlib
 import json
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from gateway.common.system import clock
 from gateway.common.util.files import replace
@@ -18,35 +18,47 @@ RENEW_MS: Final = 3_600_000  # between two writes
 _STEP_MS: Final = 1000  # a smaller one may be a pause between the readings of two clocks
 
 
-def see_witness(data_dir: Path | None, its_time: int) -> None:
-    """Take the UTC ms that another clock has just shown."""
+class _Word(NamedTuple):
+    error_ms: int  # at least AGREES_MS
+    age_ms: int
+    is_database: bool
+
+
+def see_witness(data_dir: Path | None, its_time: int, is_database: bool = True) -> None:
+    """Take the UTC ms that another clock has just shown. A device's counts only if no database's is known."""
     if not data_dir:
         return
     now = clock.read_clocks()
-    error_ms = max(abs(its_time - now.wall_ms), AGREES_MS)
-    known_ms = _error_within(data_dir, now, VALID_MS)
-    is_due = error_ms == AGREES_MS and _error_within(data_dir, now, RENEW_MS) != AGREES_MS
-    if is_due or not known_ms or error_ms < known_ms // 2:
+    error_ms, known = max(abs(its_time - now.wall_ms), AGREES_MS), _last_word(data_dir, now)
+    if not is_database and (error_ms > AGREES_MS or (known is not None and known.is_database)):
+        return
+    if known is None or is_database != known.is_database or _is_better(error_ms, known):
         with contextlib.suppress(OSError):
-            record = [now.boot_id, now.boottime_ms, now.wall_ms, error_ms]
+            record = [now.boot_id, now.boottime_ms, now.wall_ms, error_ms, is_database]
             replace(data_dir / FILE, json.dumps(record).encode(), lasting=False)
 
 
+def _is_better(error_ms: int, known: _Word) -> bool:
+    if error_ms > AGREES_MS:
+        return error_ms < known.error_ms // 2
+    return known.error_ms > AGREES_MS or known.age_ms >= RENEW_MS
+
+
 def is_confirmed(data_dir: Path) -> bool:
-    now = clock.read_clocks()
-    return now.synced or clock.was_set() or _error_within(data_dir, now, VALID_MS) == AGREES_MS
+    return clock.read_clocks().synced or clock.was_set() or witness_error_ms(data_dir) == AGREES_MS
 
 
 def witness_error_ms(data_dir: Path) -> int:
     """Return by how much the nearest witness has differed, which is at least AGREES_MS; 0 without a witness."""
-    return _error_within(data_dir, clock.read_clocks(), VALID_MS)
+    known = _last_word(data_dir, clock.read_clocks())
+    return 0 if known is None else known.error_ms
 
 
-def _error_within(data_dir: Path, now: clock.Reading, within_ms: int) -> int:
+def _last_word(data_dir: Path, now: clock.Reading) -> _Word | None:
     try:
-        boot_id, boottime_ms, wall_ms, error_ms = json.loads((data_dir / FILE).read_bytes())
-        age_ms = now.boottime_ms - int(boottime_ms)
-        was_stepped = abs(now.wall_ms - int(wall_ms) - age_ms) > _STEP_MS
-        return int(error_ms) if boot_id == now.boot_id and age_ms < within_ms and not was_stepped else 0
+        boot_id, boottime_ms, wall_ms, error_ms, is_database = json.loads((data_dir / FILE).read_bytes())
+        word = _Word(int(error_ms), now.boottime_ms - int(boottime_ms), bool(is_database))
+        was_stepped = abs(now.wall_ms - int(wall_ms) - word.age_ms) > _STEP_MS
     except OSError, ValueError, TypeError:
-        return 0
+        return None
+    return word if boot_id == now.boot_id and word.age_ms < VALID_MS and not was_stepped else None

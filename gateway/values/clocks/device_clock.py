@@ -62,8 +62,10 @@ class DeviceClock:
                 pace.see(time, arrived, offsets.offset)
             return self.date_old(time, arrived)
         has_stood = pace.stood_ms > 0
+        was_frozen = 0 < self.frozen_at == pace.time
         runs_on = 0 < pace.time < time
         pace.see(time, arrived, offsets.offset)
+        pace.has_gone_back = pace.has_gone_back or was_frozen  # it has lost the time for which it stood
         self._stale_since = 0
         self.shows_blocks = self.shows_blocks and (has_stood or not pace.keeps_pace())
         self._measure(arrived - time, arrived, runs_on, is_confirmed)
@@ -161,7 +163,8 @@ class DeviceClock:
             return self._present()
         was_set_back = pace.has_gone_back and offsets.offset != 0 and not pace.is_backlog()
         keeps_lag = pace.keeps_pace() if self._may_be_delayed() else pace.may_keep_pace()
-        seems_live = pace.is_sudden and keeps_lag and not self._stamps_period()
+        is_lone = arrived - self._off_since < _BURST_MS
+        seems_live = pace.is_sudden and keeps_lag and not is_lone and not self._stamps_period()
         is_in_future = late < 0 and (not pace.is_backlog() or len(offsets.candidates(time, arrived)) == 0)
         ends_summer_time = was_set_back and abs(late - _HOUR_MS) <= FEW_MS
         if is_confirmed and (is_in_future or ends_summer_time or (seems_live and not self._may_be_delayed())):

@@ -107,7 +107,7 @@ class Offsets:
 
 def is_device_at_fault(lag: int, witness_error_ms: int) -> bool:
     """Tell whether another clock is so much nearer to the gateway's that the device's must be the wrong one."""
-    return 0 < witness_error_ms < abs(lag) // 100
+    return 0 < witness_error_ms < min(abs(lag) // 100, _ZONE_MS)
 
 
 def _lies_in(time: int, first: int, last: int) -> bool:

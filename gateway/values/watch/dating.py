@@ -59,15 +59,16 @@ class TopicDating:
         may_be_forecast = options.time_field != "" and time - arrived > FEW_MS
         if options.own_times or may_be_forecast or view.reading.result.has_relative_times:
             return
-        clock = _clock_of(memory, view, False)
+        clock = _clock_of(memory, view, hints, False)
         if clock.is_relative and clock.offsets.offset > 0:  # 0.10.0 has stored each steady delay as an offset
             clock.offsets = Offsets()
         clock.is_relative = False
+        if not clock.offsets.is_measured:
+            _take_known_offset(memory, clock, arrived - time, arrived)
         if arrival.is_retransmitted or arrival.awaits_clock:
             dating = clock.date_old(time, arrived)
         else:
-            is_confirmed = arrival.is_confirmed or self.has_witness
-            may_correct = is_confirmed or is_device_at_fault(arrived - time, arrival.witness_error_ms)
+            may_correct = arrival.is_confirmed or is_device_at_fault(arrived - time, arrival.witness_error_ms)
             dating = clock.date_new(time, arrived, may_correct)
             if clock.may_be_frozen(arrived) and _has_changed(memory, view, arrival):
                 dating = clock.date_frozen(arrived)
@@ -80,7 +81,7 @@ class TopicDating:
         times, arrived = view.reading.result.unplaced_times, arrival.arrived
         time = max(times)
         is_unset = not -PAST_MS <= time - arrived <= FUTURE_MS  # as after a boot
-        clock = self._relative_clock(memory, view, arrived - time, arrived, is_unset)
+        clock = self._relative_clock(memory, view, hints, arrived - time, arrived, is_unset)
         dating = clock.date_new(time, arrived, True)
         if clock.stands() and arrival.payload != memory.last_payload:
             memory.is_unsaved = memory.is_unsaved or not clock.shows_blocks
@@ -101,7 +102,7 @@ class TopicDating:
         time = _time_in_date_field(memory, view, arrived)
         if not time:
             return
-        clock = self._relative_clock(memory, view, arrived - time, arrived, False)
+        clock = self._relative_clock(memory, view, hints, arrived - time, arrived, False)
         dating = clock.date_new(time, arrived, True)
         if clock.pace.stood_ms > _EVENT_MS or clock.pace.strays > _STRAYS_MAX:
             memory.ignores_date_fields = memory.is_unsaved = True
@@ -111,9 +112,11 @@ class TopicDating:
             hints.late, hints.is_time_unsure = 0, True
         memory.note_clock(clock)
 
-    def _relative_clock(self, memory: Memory, view: View, lag: int, arrived: int, is_unset: bool) -> DeviceClock:
+    def _relative_clock(
+        self, memory: Memory, view: View, hints: Hints, lag: int, arrived: int, is_unset: bool
+    ) -> DeviceClock:
         """A first time that fits UTC, the site's zone or another clock of the topic gives the offset."""
-        clock = _clock_of(memory, view, is_unset)
+        clock = _clock_of(memory, view, hints, is_unset)
         clock.is_relative = True
         if not clock.offsets.is_measured and not clock.pace.is_backlog():
             zones = [0, -self.site_offset, *[other.offsets.offset for other in memory.clocks.values()]]
@@ -138,10 +141,21 @@ def _has_changed(memory: Memory, view: View, arrival: Arrival) -> bool:
     return any(before.get(value.name, value.value) != value.value for value in readings if value.time == newest)
 
 
-def _clock_of(memory: Memory, view: View, is_unset: bool) -> DeviceClock:
-    """The first level of the names may be a device, so each has a clock. One that is not set counts as another."""
-    name = view.first_name
-    key = name[: name.find("/") + 1]
+def _take_known_offset(memory: Memory, clock: DeviceClock, lag: int, arrived: int) -> None:
+    """A device that gets a prefix has had another of the topic's clocks until then."""
+    for other in memory.clocks.values():
+        offset = other.offsets.offset
+        if offset and not other.is_relative and abs(lag - offset) <= FEW_MS:
+            clock.offsets.measure(offset, offset, arrived, True)
+
+
+def _clock_of(memory: Memory, view: View, hints: Hints, is_unset: bool) -> DeviceClock:
+    """The first level of the names may be a device, and so may a label in doubt, so each has a clock.
+
+    A clock that is not set counts as another.
+    """
+    name, label = view.first_name, memory.labels.get(hints.unsure_label)
+    key = name[: name.find("/") + 1] if label is None else f"{label.content}/"
     if is_unset:
         key += "?"
     clock = memory.clocks.get(key)

@@ -61,10 +61,10 @@ def test_period_of_a_lost_value_is_incomplete_until_it_is_resent(tmp_path, loss)
     ("lags_before_s", "lags_after_s", "earlier_s"),
     [
         pytest.param([0] * 10, [0], 0, id="right clock"),
-        pytest.param([120] * 10, [120], 131, id="clock behind"),
-        pytest.param([20] * 10, [20], 33, id="clock a little behind"),
+        pytest.param([120] * 10, [120], 0, id="clock behind"),
+        pytest.param([20] * 10, [20], 0, id="clock a little behind"),
         pytest.param([120], [120], 131, id="one message"),
-        pytest.param([120] * 10, [0], 131, id="clock set meanwhile"),
+        pytest.param([120] * 10, [0], 0, id="clock set meanwhile"),
         pytest.param([0] * 10, range(840, -1, -60), 0, id="buffer afterwards"),
         pytest.param([86_400, *[0] * 10], [0], 0, id="one old value"),
         pytest.param([120, 86_400, 120], [120], 131, id="one old value and a clock behind"),

@@ -431,7 +431,9 @@ def send_under_stopped_clock(gateway, case, device, stopped_at, speeds):
 
 @pytest.mark.parametrize("case", STOPPED_CLOCKS.values(), ids=STOPPED_CLOCKS)
 def test_stopped_clock_gives_all_rows_or_a_gap(gateway_folder, postgresql, case):
-    settings = f"{case.settings}\n{output_to(postgresql)}exact_times = {case.exact_times}\n"
+    settings = (
+        f"{case.settings}\n{output_to(postgresql)}exact_times = {case.exact_times}\nvalues = {{own_times = true}}\n"
+    )
     with virtual_outputs():
         split = split_after(gateway_folder, settings=settings)
         with split.run(split.loser) as gateway:

@@ -113,7 +113,7 @@ def test_a_retired_machine_also_after_a_crash_and_a_resend(twins):
     twins.assert_equal()
 
 
-@pytest.mark.parametrize(("devices", "ends"), [("several", (2, 1)), ("one", (1, 2))])
+@pytest.mark.parametrize(("devices", "ends"), [("several", (2, 4)), ("one", (4, 2))])
 def test_renamed_and_dropped_tags(twins, devices, ends):
     twins.add(devices)
     twins.send("o1", "o2")
@@ -124,3 +124,15 @@ def test_renamed_and_dropped_tags(twins, devices, ends):
     twins.set_tags("ai1,warmth,yes", "o1/ai1,warmth1,yes", "ai2,ai2,no")
     twins.site.until(lambda: any("warmth" in name for name, _, _ in twins.rows("twin")), "the new series begins")
     twins.assert_equal()
+
+
+def test_row_without_a_prefix_ends_the_former_series_of_each_device(twins):
+    twins.add("several")
+    twins.send("o1", "o2")
+    twins.set_tags("ai1,heat,yes")
+    twins.await_ends(1, 2)
+    twins.send("o1", "o2")
+    twins.answer("several")
+    twins.assert_equal()
+    last = {name: quality for name, _, quality in twins.rows("late", "forebay_values_last") if "ai2" not in name}
+    assert last == {"o1/ai1": 0, "o2/ai1": 0, "o1/heat": 192, "o2/heat": 192}

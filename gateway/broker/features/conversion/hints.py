@@ -120,7 +120,7 @@ def is_confirmed(core: Core, state: ConversionState) -> bool:
     if state.watch.dating.has_witness:
         state.watch.dating.has_witness = False
         core.arrivals.has_witness = True
-    return core.arrivals.is_confirmed or core.arrivals.has_witness or core.arrivals.state == SYNCHRONISED
+    return core.arrivals.is_confirmed or core.arrivals.state == SYNCHRONISED
 
 
 def save_watch(core: Core, state: ConversionState, now: i64) -> None:

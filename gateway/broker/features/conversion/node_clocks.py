@@ -31,7 +31,11 @@ def hints_for(
     if route_of(core, source.topic).reading_options is None:  # nobody gets its values
         return b""
     state, arrived = conversion_of(core), core.utc_at(now)
-    time = _time_of(core, source, payload, is_live, arrived)
+    own: int = core.nodes.scan.timestamp
+    is_present = abs(arrived - own) <= FEW_MS
+    is_live = is_live or (is_present and not core.nodes.scan.historical)  # as after its clock was set back
+    times = [own] if is_live and is_present else _times_of(source, payload, own, arrived)
+    time = max(times)
     confirmed = is_confirmed(core, state) or is_device_at_fault(arrived - time, core.arrivals.witness_error_ms)
     is_dated_by_arrival = time <= 0 or (time < EARLIEST_MS and not confirmed)
     if is_dated_by_arrival or _is_left_alone(core.limits.source_options.for_topic(source.topic)):
@@ -52,6 +56,8 @@ def hints_for(
         state.watch.dating.note_witness(clock)
     else:
         dating = clock.date_old(time, arrived)
+        if len(times) > 1 and clock.date_old(min(times), arrived).steps != dating.steps:  # it was set in between
+            dating = Dating(dating.steps, True)
     memory.note_clock(clock)
     memory.heard = arrived
     if memory.is_unsaved:
@@ -78,17 +84,14 @@ def _measure_birth(clock: DeviceClock, lag: int, connected_ms: int, arrived: int
         clock.offsets.measure(lag - connected_ms, lag, arrived, confirmed)
 
 
-def _time_of(core: Core, source: NodeTopic, payload: bytes, is_live: bool, arrived: int) -> int:
-    """The rows have the metrics' times. So those count, unless a live payload's own time is right, or a birth's."""
-    own: int = core.nodes.scan.timestamp
-    if is_live and abs(arrived - own) <= FEW_MS:
-        return own
+def _times_of(source: NodeTopic, payload: bytes, own: int, arrived: int) -> list[int]:
+    """The rows have the metrics' times, so those count rather than the payload's ``own``. A birth's may be old."""
     try:
-        newest = max(timestamps_in(payload), default=own)
+        times = timestamps_in(payload) or [own]
     except UnusualError:
-        return own
-    restates_old_values = source.kind <= DBIRTH and abs(arrived - newest) > FEW_MS
-    return own if restates_old_values else newest
+        return [own]
+    restates_old_values = source.kind <= DBIRTH and abs(arrived - max(times)) > FEW_MS
+    return [own] if restates_old_values else times
 
 
 def _packed(dating: Dating) -> bytes:

@@ -43,9 +43,11 @@ def ends_after_change(rows: LastRows, time_of_change: Callable[[str], int], toda
         if not (changed_at := time_of_change(last.topic)):
             continue
         before = rows.rules_of(last.topic, Place(BY_TIME, BY_TIME, changed_at - 1)).tags
-        if last.has_ended or (last.arrived < changed_at and not is_given(before, series, last.topic, last.address)):
+        if last.has_ended or (
+            last.arrived < changed_at and not is_given(before, series, last.topic, last.address, last.prefix)
+        ):
             continue  # an earlier change has ended it
-        if is_given(today.tags_for(last.topic), series, last.topic, last.address):
+        if is_given(today.tags_for(last.topic), series, last.topic, last.address, last.prefix):
             continue
         if not is_continued(today, series, last.address):
             ends.append(_end_of(rows, series, changed_at))
@@ -83,11 +85,14 @@ def is_continued(today: SourceOptions, series: Series, address: str) -> bool:
     return any(tags is not None and tags.can_give(series.name, address) for tags in successors)
 
 
-def is_given(tags: TopicTags | None, series: Series, topic: str, address: str) -> bool:
+def is_given(tags: TopicTags | None, series: Series, topic: str, address: str, prefix: str = "") -> bool:
     """Tell whether a topic with these tags can give a series, which this address has had."""
     if tags is None:
         return series == Series(topic, address)
-    return data_topic(tags.topic) == series.topic and tags.can_give(series.name, address)
+    name, level = series.name, f"{prefix}/"
+    if prefix and name.startswith(level) and tags.rule_of(address) is None:  # a row without the prefix applies
+        name, address = name.removeprefix(level), address.removeprefix(level)
+    return data_topic(tags.topic) == series.topic and tags.can_give(name, address)
 
 
 def _end_of(rows: LastRows, series: Series, ended_at: int) -> End:

@@ -62,6 +62,8 @@ def _newest_by_series(rows: LastRows, today: SourceOptions) -> dict[Series, _Can
         current = [last for last in by_address.values() if last.offset >= _born_at(rows, topic)]
         tagging = None if tags is None else Tagging(tags)
         for last in current:
+            if last.read.prefix and tags is not None and tags.rule_of(last.read.name) is None:
+                continue  # the gateway's own message would lack the prefix, by which a tag finds it
             if tagging is not None:
                 tagging.begin([last.read.name] if len(current) > VALUES_MAX else _sent_with(last, current))
             if (tagged := last.read if tagging is None else tagging.tagged(last.read)) is None:

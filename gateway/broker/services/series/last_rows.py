@@ -42,6 +42,7 @@ class LastRow:
     has_ended: bool  # it is null, and bad
     value: Scalar = None
     whole: str = ""  # of an element: its Sparkplug array or DataSet
+    prefix: str = ""  # the device with which its address begins, if a topic has several
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +149,7 @@ class LastRows:
                     has_ended,
                     tagged.value,
                     read.whole,
+                    read.prefix,
                 )
             if series in self.found:
                 lead_ms = time - stored.arrived

@@ -237,7 +237,7 @@ class OpcUa:
     def _measure(self, least: int, most: int) -> None:
         """Take the bounds of the gateway's time minus the server's."""
         if (server_time := utc_ms() - most) >= EARLIEST_MS:
-            see_witness(self._data_dir, server_time)
+            see_witness(self._data_dir, server_time, is_database=False)
         was_disputed = self._clocks.server.disputed
         self._clocks.measure(least, most, is_confirmed(self._data_dir))
         if was_disputed and not self._clocks.server.disputed and self._dater.last:

@@ -67,3 +67,11 @@ def test_damaged_file_confirms_nothing_and_is_replaced(tmp_path, now, content):
 def test_missing_disk_is_no_error(tmp_path, now):
     see_witness(tmp_path / "missing", now.wall_ms)
     assert not is_confirmed(tmp_path / "missing")
+
+
+@pytest.mark.parametrize("is_device_first", [False, True])
+def test_database_outweighs_a_device(tmp_path, now, is_device_first):
+    words = [(now.wall_ms + 3_600_000, True), (now.wall_ms, False)]
+    for its_time, is_database in reversed(words) if is_device_first else words:
+        see_witness(tmp_path, its_time, is_database)
+        assert is_confirmed(tmp_path) == (is_device_first and not is_database)

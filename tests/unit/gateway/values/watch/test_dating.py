@@ -88,9 +88,7 @@ def test_clock_that_is_ahead_keeps_its_plan_and_the_distances_of_its_tags():
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
 def test_time_ahead_counts_only_if_the_gateways_clock_is_confirmed(is_confirmed):
-    plant = Plant(is_synchronised=False)
-    for _ in range(3 * is_confirmed):
-        plant.send(lambda now: {"ts": now, "level": 1})
+    plant = Plant(is_synchronised=is_confirmed)
     row = level_in(plant.send(lambda now: {"ts": now + 2 * HOUR, "level": 2}))
     assert (row.time, row.quality) == ((plant.now, 64) if is_confirmed else (plant.now + 2 * HOUR, 192))
 
@@ -149,3 +147,17 @@ def test_delay_that_an_earlier_release_has_stored_moves_no_time():
     for _ in range(6):
         row = level_in(plant.send(lambda now: {"ts": now - 902_000, "level": 1}, 900))
         assert (row.time, row.quality) == (plant.now - 902_000, 192)
+
+
+def test_each_device_of_a_shared_topic_keeps_its_own_offset_also_after_the_answer():
+    plant = Plant()
+
+    def round_of_both():
+        return [
+            plant.send(lambda now: {"id": name, "level": level, "ts": now + ahead_ms})[-1].time - plant.now  # noqa: B023
+            for name, level, ahead_ms in (("A", 100, -HOUR), ("B", 200, -240_000))
+        ]
+
+    errors = [round_of_both() for _ in range(20)]
+    plant.options = Options(device_field="id")
+    assert [*errors[10:], round_of_both()] == [[0, 0]] * 11

@@ -4,6 +4,7 @@ import pytest
 
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.conversion.state import conversion_of
+from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.alarms.values import ValueWatch
 from gateway.common.base.value_options import Options, SourceOptions
 from gateway.common.settings.table import Settings
@@ -82,10 +83,13 @@ def test_database_whose_clock_is_far_nearer_to_the_gateways_puts_the_device_at_f
     assert errors(play(plant, connected(plant, kind, -HOUR), lambda now: now - HOUR)[3:]) == {error}
 
 
-def test_device_with_a_right_clock_confirms_the_gateways():
+def test_device_with_a_right_clock_is_a_witness_of_the_gateways():
     plant = ClockPlant(is_confirmed=False)
-    play(plant, connected(plant, PlainDevice, 0), lambda now: now)
-    assert errors(play(plant, connected(plant, Node, -HOUR), lambda now: now - HOUR, first=20)) == {(0, 192)}
+    device, port = connected(plant, PlainDevice, 0), plant.b.router.port(StatePort)
+    play(plant, device, lambda now: now - HOUR)
+    assert not port.take_witness()
+    play(plant, device, lambda now: now, first=20)
+    assert port.take_witness()
 
 
 @KINDS
@@ -117,6 +121,26 @@ def test_meter_that_stamps_its_period_keeps_its_times_after_a_lost_message():
     play(plant, meter, lambda now: now - period, pause=period)
     plant.b.advance(period)
     assert errors(play(plant, meter, lambda now: now - period, pause=period, first=20)) == {(-period, 192)}
+
+
+def test_topic_that_begins_with_a_slow_backlog_keeps_its_times():
+    plant = ClockPlant()
+    began = plant.now
+
+    def time_at(now):
+        return began - 50_000 + (now - began) * 10 // 9
+
+    played = play(plant, connected(plant, PlainDevice, 0), time_at, count=200, pause=1800)
+    assert [(row.time, row.quality) for row, _ in played] == [(time_at(sent), 192) for _, sent in played]
+
+
+def test_clock_that_runs_on_after_it_has_stood_still_is_corrected_at_once():
+    plant = ClockPlant()
+    device = connected(plant, PlainDevice, 0)
+    stopped = play(plant, device, lambda now: now)[-1][1]
+    lost_ms = play(plant, device, lambda now: stopped, count=40, first=20)[-1][1] - stopped
+    played = play(plant, device, lambda now: now - lost_ms, first=70)
+    assert all(row.quality == 192 and abs(row.time - sent) < 1000 for row, sent in played[2:])
 
 
 def test_devices_of_one_scan_keep_its_time():
