@@ -45,7 +45,6 @@ class Pace:
         self._run_lag: int = 0
         self._run_ms: int = 0
         self._gains: int = 0  # messages in a row that are late, but less so than the last
-        self._catches_up: bool = False  # as a backlog that drains slowly
         self._run_messages: int = 0
         self._leaps: int = 0  # messages in a row whose time ran much faster than the arrivals
         self._late_time: int = 0  # of the last message that was not live
@@ -71,7 +70,6 @@ class Pace:
         self._follow_run(lag, is_first or abs(lag - self._run_lag) > allowed)
         has_gained = lag > offset and self._period - self._pause > max(self._pause // 30, _GAIN_MS)
         self._gains = self._gains + 1 if has_gained else 0
-        self._catches_up = self._gains >= max(min(self._run_messages - 1, 2), 1)
         self.steady_ms += self._pause
         self._steady_messages += 1
         if is_first or abs(lag - self._steady_lag) > allowed + FEW_MS // 2:
@@ -89,14 +87,14 @@ class Pace:
     def keeps_pace(self) -> bool:
         """Delays that vary can be equal by chance, so after strays it takes a longer run."""
         has_enough = self._run_messages >= _RUN_MESSAGES * max(self.strays, 1)
-        if self._catches_up:
+        if self._catches_up():
             return False
         if has_enough and self._run_ms >= max(_RUN_MS, 2 * self._slack()):
             return True
         return self.steady_ms >= _STEADY_MS and self._steady_messages >= _STEADY_MESSAGES
 
     def may_keep_pace(self) -> bool:
-        return not self._catches_up and self.strays <= 1 and self._run_ms > _JITTER_MS
+        return not self._catches_up() and self.strays <= 1 and self._run_ms > _JITTER_MS
 
     def is_backlog(self) -> bool:
         return self._leaps >= _BACKLOG_LEAPS
@@ -115,6 +113,10 @@ class Pace:
         self._steady_lag += step_ms
         self._run_lag += step_ms
         self.least_lag += step_ms
+
+    def _catches_up(self) -> bool:
+        """Tell whether the lag shrinks with each message, as that of a backlog which drains slowly."""
+        return self._gains >= 2
 
     def _fits_period(self, lag: int) -> bool:
         period = self._period

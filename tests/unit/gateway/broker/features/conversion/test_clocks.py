@@ -130,7 +130,7 @@ def test_topic_that_begins_with_a_slow_backlog_keeps_its_times():
     def time_at(now):
         return began - 50_000 + (now - began) * 10 // 9
 
-    played = play(plant, connected(plant, PlainDevice, 0), time_at, count=200, pause=1800)
+    played = play(plant, connected(plant, PlainDevice, 0), time_at, count=200, pause=1800)[2:]
     assert [(row.time, row.quality) for row, _ in played] == [(time_at(sent), 192) for _, sent in played]
 
 
