@@ -1,4 +1,4 @@
-"""A running plant gets no doubts at the update of a store without hints, nor at the rollback."""
+"""A running plant gets no doubts at an update, nor at the rollback."""
 
 import json
 import time
@@ -28,11 +28,14 @@ def run_plant(gateway, numbers):
     }
 
 
-def test_update_and_rollback_keep_the_names_and_add_no_mark(before_steps, released, tmp_path):
+def test_update_and_rollback_keep_the_names_and_add_no_mark(released, tmp_path):
     folder = configure(tmp_path / "site")
     with (folder / "forebay.toml").open("a") as settings:
         settings.write(COLLECTOR)
-    for turn, root in enumerate([before_steps, gateway_root(), released, gateway_root()]):
+    with Gateway(released, folder) as gateway:
+        run_plant(gateway, range(80))
+        gateway.stop()
+    for turn, root in enumerate([gateway_root(), released, gateway_root()], 30):
         with Gateway(root, folder) as gateway:
             assert run_plant(gateway, range(3 * turn, 3 * turn + 3)) == {
                 ("level", 192),

@@ -20,6 +20,7 @@ only_postgresql = pytest.mark.parametrize("database", [Postgres], indirect=True)
 @pytest.mark.parametrize("age", [NEW, AGED])
 def test_each_value_becomes_one_row_also_after_a_resend(site, database, age):
     assert "the database accepts writes" in site.add_output(database, "-t 'spBv1.0/#' --decimal-comma").out
+    site.run("source add node --node g/e --own-times --silence never")  # its birth is dated long ago
     assert database.rows() == []
     readings = {"speed": 1.5, "count": 2**63 + 1, "running": False, ODD_NAME: ODD_TEXT, "nul\0": "a\0b", "none": None}
     publish = site.publish if age == NEW else site.publish_as_backlog

@@ -26,6 +26,7 @@ def points(database, topic):
 
 
 def test_a_message_becomes_one_point_also_after_a_resend(site, database):
+    site.run("source add node --node g/e --own-times --silence never")  # its birth is dated long ago
     steady = [{"speed": number / 4, "count": number, "timestamp": T + number // 2} for number in range(100)]
     changing = [{"state": state, "timestamp": T + at} for at, state in enumerate([1, "off", True, 2.5, None])]
     odd = {ODD_NAME: ODD_TEXT, "part": 7, "error": 3.5, "state:text": 1, "big": 2**63 + 1}
