@@ -12,6 +12,7 @@ from collections import defaultdict
 
 import pytest
 
+from gateway.common.util.times import utc_ms
 from tests.compat import rows
 from tests.compat.release import LATEST, Gateway, configure, round_trip
 from tests.compat.scenario import PERSISTENT, put
@@ -110,8 +111,11 @@ def publish(gateway, batch):
     for parts in (7, 8):
         reading = {"timestamp": time_ms + parts, "parts": parts, "mode": f"step {parts}"}
         put(device, "plant/press", json.dumps(reading).encode())
-    put(device, "spBv1.0/g/NBIRTH/n", spb.nbirth(0, 0, time_ms, spb.metric("Level", 5, alias=1)))
-    put(device, "spBv1.0/g/NDATA/n", spb.data(1, 6, time_ms + 1))
+    # The node's clock is right, and its metrics are old.
+    born = spb.metric("Level", 5, alias=1) + spb.number(3, time_ms)
+    changed = spb.metric("", 6, alias=1) + spb.number(3, time_ms + 1)
+    put(device, "spBv1.0/g/NBIRTH/n", spb.nbirth(0, 0, utc_ms(), born))
+    put(device, "spBv1.0/g/NDATA/n", spb.payload(changed, time=utc_ms(), seq=1))
 
 
 def by_batch(lines):

@@ -19,7 +19,7 @@ GUIDES = """
 deliver/postgresql install/disk-size connect/mqtt-device connect/sparkplug-node connect/opc-ua connect/modbus
 connect/siemens-s7 deliver/query go-live/alarms go-live/test-an-outage go-live/backup go-live/checklist
 every-day/health every-day/report every-day/trend every-day/export fix/resend fix/restore-database
-connect/check-values change/tags change/destinations change/passwords what-happens change/machines
+connect/check-values change/tags change/destinations change/passwords change/machines
 deliver/collector deliver/ignition
 """.split()
 S7_AREAS = {"DB1": bytes.fromhex("0000000041aa6666"), "Q": b"\x02"}
