@@ -29,11 +29,6 @@ class StatePort:
             size = len(data) if counts_as_pending and data is not None else 0
             self._core.open_commit.put_state_row(key, data, size)
 
-    def take_witness(self) -> bool:
-        """Tell whether a live device has agreed with the clock since the last call."""
-        has_witness, self._core.arrivals.has_witness = self._core.arrivals.has_witness, False
-        return has_witness
-
     def set_confirmed(self, is_confirmed: bool, witness_error_ms: int) -> None:
         self._core.arrivals.witness_error_ms = witness_error_ms
         self._core.arrivals.is_confirmed = is_confirmed

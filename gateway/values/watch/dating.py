@@ -30,7 +30,7 @@ _UPTIME_SAVED_MS: Final = DAY_MS // 4
 class TopicDating:
     def __init__(self) -> None:
         self.site_offset: int = 0  # of the gateway's time zone, in ms
-        self.has_witness: bool = False  # a live device has agreed with the gateway's clock; the caller resets this
+        self._has_witness: bool = False
 
     def follow(self, memory: Memory, view: View, arrival: Arrival, hints: Hints) -> None:
         result = view.reading.result
@@ -48,7 +48,12 @@ class TopicDating:
 
     def note_witness(self, clock: DeviceClock) -> None:
         if abs(clock.pace.least_lag) <= FEW_MS and clock.pace.keeps_pace():
-            self.has_witness = True
+            self._has_witness = True
+
+    def take_witness(self) -> bool:
+        """Tell whether a live device has agreed with the gateway's clock since the last call."""
+        has_witness, self._has_witness = self._has_witness, False
+        return has_witness
 
     def _follow_zoned(self, memory: Memory, view: View, arrival: Arrival, hints: Hints) -> None:
         time, arrived, options = view.newest_time, arrival.arrived, arrival.options

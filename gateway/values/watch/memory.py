@@ -147,7 +147,8 @@ class Memory:
         self.listed_shape: int = 0  # of the last message that had lists
         # dating.py
         self.clocks: dict[str, DeviceClock] = {}
-        self.first_of_time: tuple[int, str] = (0, "")  # a node's last time, and the topic of its first data
+        self.last_data_time: int = 0  # of a Sparkplug node
+        self.first_topic_of_time: str = ""  # other topics may share that time, as the devices of one scan do
         self.date_field: str = ""  # a date that the reader stores as a value, such as "created_at"
         self.ignores_date_fields: bool = False
         self.uptime: int = 0  # the last number of a time field that counts from the device's start

@@ -68,13 +68,13 @@ class PlainDevice:
         self._plant, self._spelling = plant, spelling
 
     def connect(self, time):
-        self._client = connect(self._plant.b, "device", clean=True, expiry=0)
+        self.client = connect(self._plant.b, "device", clean=True, expiry=0)
 
     def send(self, reading, time, is_buffered=False):
-        self._client.put("press", json.dumps({"level": reading, "timestamp": self._spelling(time)}).encode(), 0)
+        self.client.put("press", json.dumps({"level": reading, "timestamp": self._spelling(time)}).encode(), 0)
 
     def leave(self):
-        self._client.disconnect()
+        self.client.disconnect()
 
 
 class Node(PlainDevice):
@@ -83,11 +83,11 @@ class Node(PlainDevice):
     def connect(self, time):
         super().connect(time)
         self._seq = 0
-        self._client.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, time, spb_bytes.metric("level", 0, 1)), 0)
+        self.client.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, time, spb_bytes.metric("level", 0, 1)), 0)
 
     def send(self, reading, time, is_buffered=False):
         self._seq = (self._seq + 1) % 256
-        self._client.put("spBv1.0/g/NDATA/n", spb_bytes.data(self._seq, reading, time, is_buffered), 0)
+        self.client.put("spBv1.0/g/NDATA/n", spb_bytes.data(self._seq, reading, time, is_buffered), 0)
 
 
 def in_seconds(time):

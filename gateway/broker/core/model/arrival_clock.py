@@ -81,7 +81,6 @@ class ArrivalClock:
         self.state: i64 = SYNCHRONISED  # the clock state that new messages get
         self.is_confirmed: bool = False  # another clock has lately agreed with it, so it may correct devices' clocks
         self.witness_error_ms: int = 0  # otherwise, by how much the nearest other clock has differed; 0 = none
-        self.has_witness: bool = False  # a live device has agreed with it, until the broker takes note of that
         self.era: str = ""  # identifies the system boot and the database file
         self.first: int = 0  # the log offset from which the unsynchronised clock has dated messages
         self.since: int = 0  # the monotonic time from which it has done so

@@ -99,7 +99,7 @@ def decide_hints(
     arrival.is_retransmitted = dup or message.was_cut_off
     arrival.is_own = connection is not None and connection.is_input
     state = conversion_of(core)
-    arrival.is_confirmed = arrival.is_synchronised or is_confirmed(core, state)
+    arrival.is_confirmed = arrival.is_synchronised or is_confirmed(core)
     arrival.witness_error_ms = core.arrivals.witness_error_ms
     follow_gateway_clock(core, state)
     hints = state.watch.hints_for(arrival)
@@ -115,11 +115,8 @@ def decide_hints(
     return reading if arrival.last_hints == hints else None
 
 
-def is_confirmed(core: Core, state: ConversionState) -> bool:
-    """Tell whether the gateway's clock is known to be right. The broker takes note of a new witness."""
-    if state.watch.dating.has_witness:
-        state.watch.dating.has_witness = False
-        core.arrivals.has_witness = True
+def is_confirmed(core: Core) -> bool:
+    """Tell whether the gateway's clock is known to be right."""
     return core.arrivals.is_confirmed or core.arrivals.state == SYNCHRONISED
 
 

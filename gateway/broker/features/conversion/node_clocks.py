@@ -36,7 +36,7 @@ def hints_for(
     is_live = is_live or (is_present and not core.nodes.scan.historical)  # as after its clock was set back
     times = [own] if is_live and is_present else _times_of(source, payload, own, arrived)
     time = max(times)
-    confirmed = is_confirmed(core, state) or is_device_at_fault(arrived - time, core.arrivals.witness_error_ms)
+    confirmed = is_confirmed(core) or is_device_at_fault(arrived - time, core.arrivals.witness_error_ms)
     is_dated_by_arrival = time <= 0 or (time < EARLIEST_MS and not confirmed)
     if is_dated_by_arrival or _is_left_alone(core.limits.source_options.for_topic(source.topic)):
         return b""
@@ -49,9 +49,9 @@ def hints_for(
         if source.kind == NBIRTH and connection is not None and not is_relayed(connection):
             _measure_birth(clock, arrived - time, now - connection.opened_at, arrived, confirmed)
         dating = clock.date_new(time, arrived, confirmed)
-        if source.kind > DBIRTH and memory.first_of_time[0] != time:
-            memory.first_of_time = (time, source.topic)
-        elif memory.first_of_time[1] == source.topic and clock.may_be_frozen(arrived):  # a node sends only changes
+        if source.kind > DBIRTH and memory.last_data_time != time:
+            memory.last_data_time, memory.first_topic_of_time = time, source.topic
+        elif memory.first_topic_of_time == source.topic and clock.may_be_frozen(arrived):  # nodes send only changes
             dating = clock.date_frozen(arrived)
         state.watch.dating.note_witness(clock)
     else:

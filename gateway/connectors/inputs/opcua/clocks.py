@@ -4,7 +4,7 @@ import contextlib
 import json
 from collections import defaultdict
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from gateway.common.base.clock_steps import Steps, corrected
 from gateway.common.settings.groups.input import FROM_GATEWAY, InputRow
@@ -18,13 +18,21 @@ _SAME_CLOCK_MS: Final = 1000  # between a value's two times, beyond the sampling
 _FAR_NEARER: Final = 100  # to the gateway's time than to the server's, for a source time that looks right
 
 
+class LastTime(NamedTuple):
+    """How a tag's last value was dated, so that the next process dates it alike."""
+
+    given: int
+    dated: int
+    is_unsure: bool
+
+
 @final
 class Clocks:
     def __init__(self, row: InputRow) -> None:
         self.server = Offsets()
         self.measured = 0  # the gateway's time minus the server's, even if that is not applied
         self.read_to = 0  # by the gateway's clock: the server's queues have no older values
-        self.first_times: dict[str, tuple[int, int, bool]] = {}  # by tag: its last time, as given, as dated, is unsure
+        self.last_times: dict[str, LastTime] = {}  # by tag
         self.has_news = False  # that can wait a minute to be saved, as those of the many relayed clocks
         self._relayed: defaultdict[str, DeviceClock] = defaultdict(DeviceClock)  # by tag
         self._row, self._key = row, f"{row.address} {row.time_from} {row.own_times}"
@@ -77,33 +85,33 @@ class Clocks:
         is_present = arrival.steps == self.server.steps
         arrived = received + self.measured if is_present else corrected(received, arrival.steps)
         dating, offsets = clock.date_new(time, arrived, self._is_confirmed), clock.offsets
-        self.has_news |= offsets.is_unsaved or offsets.is_measured != was_measured or name not in self.first_times
+        self.has_news |= offsets.is_unsaved or offsets.is_measured != was_measured or name not in self.last_times
 
         keeps_pace = offsets.is_measured or offsets.disputed != 0 or clock.pace.may_keep_pace()
         is_ahead = age < 0 and not self.server.candidates(time, arrived)
         looks_right = _FAR_NEARER * abs(arrived - time) < abs(age)
         if agrees or not (keeps_pace or is_ahead or looks_right):
             dating = self.date_server(time, may_be_reread=is_first and not agrees)
-        has_gone_back = name in self.first_times and time < self.first_times[name][0]
+        has_gone_back = name in self.last_times and time < self.last_times[name].given
         may_be_set_back = has_gone_back and arrived - corrected(time, dating.steps) > FEW_MS and not agrees
         return Dating(dating.steps, True) if may_be_set_back else dating
 
     def save(self, path: Path) -> None:
-        """Call it when the offsets have changed: they explain all later times, and ``first_times`` the earlier ones."""
+        """Call it when the offsets have changed: they explain all later times, and ``last_times`` the earlier ones."""
         self.has_news = False
         relayed = {name: clock.offsets.as_record() for name, clock in self._relayed.items()}
         with contextlib.suppress(OSError):
-            replace(path, json.dumps([self._key, self.server.as_record(), relayed, self.first_times]).encode())
+            replace(path, json.dumps([self._key, self.server.as_record(), relayed, self.last_times]).encode())
 
     def load(self, path: Path, read_to: int) -> None:
         self.read_to = read_to
         with contextlib.suppress(OSError, ValueError, TypeError, LookupError):
-            key, server, relayed, first_times = json.loads(path.read_bytes())
+            key, server, relayed, last_times = json.loads(path.read_bytes())
             if key == self._key:
                 self.server.load(server)
                 self._loaded_steps = self.server.steps
-                for name in {tag.name for tag in self._row.tags} & set(first_times):
-                    given, dated, is_unsure = first_times[name]
-                    self.first_times[name] = int(given), int(dated), bool(is_unsure)
+                for name in {tag.name for tag in self._row.tags} & set(last_times):
+                    given, dated, is_unsure = last_times[name]
+                    self.last_times[name] = LastTime(int(given), int(dated), bool(is_unsure))
                     if name in relayed:
                         self._relayed[name].offsets.load(relayed[name])

@@ -11,7 +11,7 @@ from gateway.common.settings.groups.input import FROM_SOURCE
 from gateway.common.settings.plc.tag_table import Tag
 from gateway.common.util.times import utc_ms
 from gateway.connectors.inputs.model import Sample
-from gateway.connectors.inputs.opcua.clocks import Clocks
+from gateway.connectors.inputs.opcua.clocks import Clocks, LastTime
 from gateway.connectors.inputs.opcua.nodes import ms_of, sample_of
 from gateway.values.model import BAD, UNCERTAIN
 from gateway.values.times import EARLIEST_MS
@@ -78,8 +78,8 @@ class Dater:
             given, may_tie = server_time, True  # several values can come in one notification
             dating = self._clocks.date_server(given)
         time, steps, is_unsure = corrected(given, dating.steps), dating.steps, dating.is_unsure
-        if last is None and (first := self._clocks.first_times.get(tag.name)) and first[0] == given:
-            _, time, is_unsure = first
+        if last is None and (saved := self._clocks.last_times.get(tag.name)) and saved.given == given:
+            time, is_unsure = saved.dated, saved.is_unsure
         elif time < EARLIEST_MS:  # the clock has been set since
             time = utc_ms()
         if last is not None and (may_tie or steps != last.steps) and 0 <= last.sample.time - time < _TIES_MS:
@@ -100,7 +100,7 @@ class Dater:
         published = self.last[tag.name] = self.peek(tag, data, server_time)
         if published.is_frozen:
             self.frozen_times[tag.name] = published.source_time
-        self._clocks.first_times[tag.name] = published.given, published.sample.time, published.is_unsure
+        self._clocks.last_times[tag.name] = LastTime(published.given, published.sample.time, published.is_unsure)
         return published.marked()
 
     def is_unchanged(self, tag: Tag, data: ua.DataValue) -> bool:

@@ -277,9 +277,8 @@ class OpcUa:
         self.cover = {"seconds": min(queue_ms // 1000, lifetime_s), "queue": queue, "lifetime_s": lifetime_s}
         if state.is_new or not state.retransmits or queue == 1:  # a queue of one does not flag an overflow
             if state.complete_to:
-                set_back = max(
-                    self._clocks.measured - state.clock_offset, 0
-                )  # the server's clock, as after a power cut
+                # A power cut may have set the server's clock back.
+                set_back = max(self._clocks.measured - state.clock_offset, 0)
                 state.complete_to, state.clock_offset = state.complete_to - set_back, state.clock_offset + set_back
                 await self._fill_changed(now)
             state.is_new = False

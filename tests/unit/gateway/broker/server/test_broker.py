@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.server import broker, safe_mode
 from gateway.broker.server.broker import CLOCK_READING_MS, DISK_CHECK_MS
 from gateway.broker_access.control_client import RefusedError, open_tunnel
@@ -211,32 +212,33 @@ def test_clock_reading_counts_only_without_a_pause_around_it(gateway, machine, m
 
 
 @pytest.fixture
-def arrivals(gateway, machine, monkeypatch):
-    """The core's clock in a running gateway that has no time server."""
+def core(gateway, machine, monkeypatch):
+    """The core of a running gateway that has no time server."""
     ports, set_utc = [], broker.StatePort.set_utc
     monkeypatch.setattr(broker.StatePort, "set_utc", lambda port, *given: (ports.append(port), set_utc(port, *given)))
     machine.is_synchronised = False
     with gateway:
-        yield ports[0]._core.arrivals
+        yield ports[0]._core
 
 
-def test_live_device_confirms_the_clock_until_it_is_stepped(gateway, machine, arrivals):
+def test_live_device_confirms_the_clock_until_it_is_stepped(gateway, machine, core):
+    arrivals, dating = core.arrivals, conversion_of(core).watch.dating
     assert not arrivals.is_confirmed
-    arrivals.has_witness = True
+    dating._has_witness = True
     time.sleep(2)
-    assert (arrivals.is_confirmed, arrivals.has_witness) == (True, False)
+    assert (arrivals.is_confirmed, dating.take_witness()) == (True, False)
     assert is_confirmed(gateway.folder / "data")
-    arrivals.has_witness = True  # by the time before the step
+    dating._has_witness = True  # by the time before the step
     machine.step_clock(3600)
     time.sleep(2)
     assert not arrivals.is_confirmed
 
 
-def test_report_of_an_output_confirms_the_clock_at_once(gateway, machine, arrivals):
+def test_report_of_an_output_confirms_the_clock_at_once(gateway, machine, core):
     see_witness(gateway.folder / "data", machine.utc_ms)
     with contextlib.suppress(RefusedError):
         gateway.ask(commands.output_expected, name="db")
-    assert arrivals.is_confirmed
+    assert core.arrivals.is_confirmed
 
 
 def test_lost_store_stops_the_broker(gateway):

@@ -7,7 +7,9 @@ import pytest
 
 from gateway.common.base.stamp import iso8601
 from gateway.common.base.value_options import Options
-from tests.support.hinted_rows import Plant
+from gateway.values.watch.arrival import Arrival
+from gateway.values.watch.topics import Watch
+from tests.support.hinted_rows import START, Plant
 
 HOUR = 3_600_000
 
@@ -161,3 +163,13 @@ def test_each_device_of_a_shared_topic_keeps_its_own_offset_also_after_the_answe
     errors = [round_of_both() for _ in range(20)]
     plant.options = Options(device_field="id")
     assert [*errors[10:], round_of_both()] == [[0, 0]] * 11
+
+
+@pytest.mark.parametrize("is_own", [False, True])
+def test_times_that_an_input_has_dated_are_not_corrected_again(is_own):
+    watch = Watch()
+    for now in range(START, START + 10_000, 1000):
+        arrival = Arrival("inputs/plc", b'{"ts":%d,"level":1}' % (now - HOUR), now, True, Options())
+        arrival.is_own = is_own
+        hints = watch.hints_for(arrival)
+    assert (hints == b"") == is_own

@@ -4,8 +4,8 @@ import pytest
 
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.conversion.state import conversion_of
-from gateway.broker.features.state_port import StatePort
 from gateway.broker.services.alarms.values import ValueWatch
+from gateway.common.base.clock_steps import corrected
 from gateway.common.base.value_options import Options, SourceOptions
 from gateway.common.settings.table import Settings
 from gateway.values.samples import STALE_MS, Samples
@@ -83,13 +83,19 @@ def test_database_whose_clock_is_far_nearer_to_the_gateways_puts_the_device_at_f
     assert errors(play(plant, connected(plant, kind, -HOUR), lambda now: now - HOUR)[3:]) == {error}
 
 
+def test_gateway_that_is_an_hour_from_its_database_corrects_nobody():
+    plant = ClockPlant(is_confirmed=False)
+    core_of(plant.b).arrivals.witness_error_ms = HOUR
+    assert errors(play(plant, connected(plant, Node, -200 * HOUR), lambda now: now - 200 * HOUR)) == {(-200 * HOUR, 64)}
+
+
 def test_device_with_a_right_clock_is_a_witness_of_the_gateways():
     plant = ClockPlant(is_confirmed=False)
-    device, port = connected(plant, PlainDevice, 0), plant.b.router.port(StatePort)
+    device, dating = connected(plant, PlainDevice, 0), conversion_of(core_of(plant.b)).watch.dating
     play(plant, device, lambda now: now - HOUR)
-    assert not port.take_witness()
+    assert not dating.take_witness()
     play(plant, device, lambda now: now, first=20)
-    assert port.take_witness()
+    assert dating.take_witness()
 
 
 @KINDS
@@ -213,6 +219,47 @@ def test_buffer_from_before_the_clock_was_set_right_gets_the_former_offset():
 def test_option_keeps_the_devices_times(kind, topic):
     plant = ClockPlant(source_options=SourceOptions([(topic, Options(own_times=True))]))
     assert errors(play(plant, connected(plant, kind, -HOUR), lambda now: now - HOUR)) == {(-HOUR, 192)}
+
+
+def test_buffer_with_times_from_before_and_after_a_setting_is_uncertain():
+    plant = ClockPlant()
+    node = connected(plant, Node, HOUR)
+    play(plant, node, lambda now: now + HOUR)
+    node.leave()
+    taken = plant.now + 10_000
+    plant.b.advance(MINUTE)
+    node.connect(plant.now)
+    metrics = [
+        spb_bytes.metric("", reading, alias=1, historical=True) + spb_bytes.number(3, time)
+        for reading, time in ((50, taken + HOUR), (51, taken + 20_000))
+    ]
+    node.client.put("spBv1.0/g/NDATA/n", spb_bytes.payload(*metrics, time=plant.now, seq=1), 0)
+    assert {row.reading: row.quality for row in plant.rows() if row.reading >= 50} == {50: 64, 51: 64}
+
+
+def test_node_that_was_set_right_is_not_corrected_while_its_data_counts_as_late():
+    """Without a new birth, its data passes for a backlog."""
+    plant = ClockPlant()
+    node = connected(plant, Node, HOUR)
+    play(plant, node, lambda now: now + HOUR)
+    node.leave()
+    plant.b.advance(MINUTE)
+    node.client = connect(plant.b, "device", clean=True, expiry=0)
+    assert errors(play(plant, node, lambda now: now, first=20)) == {(0, 192)}
+
+
+def test_end_of_summer_time_dates_no_row_an_hour_early():
+    plant = ClockPlant()
+    device = connected(plant, PlainDevice, 0)
+    play(plant, device, lambda now: now + 2 * HOUR)
+    played = play(plant, device, lambda now: now + HOUR, first=20)
+    assert {row.time - sent for row, sent in played} == {0}
+
+
+def test_drift_keeps_the_order_of_the_samples():
+    steps = ((0, 0), (100_000, -4000))
+    times = [corrected(time, steps) for time in range(90_000, 200_000, 100)]
+    assert times == sorted(set(times)) and times[-1] == 199_900 - 4000
 
 
 def test_subscriber_gets_the_original_message():
