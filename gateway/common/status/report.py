@@ -184,6 +184,11 @@ InterruptionRow = TypedDict(
         "cause": str,
         "ongoing": bool,
         "planned": NotRequired[bool],  # it is a pause, or lies within one
+        # It concerns only this device of a Sparkplug node, or only the names with this prefix on a topic.
+        # "" stands for the names of such a topic that have no device's prefix.
+        "device": NotRequired[str],
+        "filled": NotRequired[bool],  # the source has supplied the values of that time from its buffer
+        "confirmed": NotRequired[bool],  # at its end, the source has stated all its values again
         "measured": NotRequired[list[MeasuredRow]],  # as for a gap
         "machines": NotRequired[list[str]],
         "common_names": NotRequired[list[str]],  # of those, as the list of sources has them
