@@ -62,6 +62,7 @@ class Progress(TypedDict):
     error_code: NotRequired[str]  # failures.OWN_PROCESS, if the broker has noted the error
     waited_ms: NotRequired[int]  # for the PLC, in the poll that has ended with the error
     unsent_since: NotRequired[int]  # the time of the oldest poll that waits in the process, and would end with it
+    is_outage_filled: NotRequired[bool]  # the PLC has supplied all values of the time before this connection
     values: int  # published since the process started
     failed_tags: int  # that cannot be read
     failures: list[str]  # the first of them, with the reasons

@@ -120,8 +120,12 @@ class Device(Protocol):
 
     async def connect(self) -> None: ...
 
-    async def run(self, sink: Sink, on_progress: Callable[[], None]) -> None:
-        """Publish values until an error occurs. Call ``on_progress`` whenever the PLC has answered."""
+    async def run(self, sink: Sink, on_progress: Callable[[bool], None]) -> None:
+        """Publish values until an error occurs.
+
+        Call ``on_progress`` whenever the PLC has answered, from the moment at which each tag's value is published.
+        Tell it whether the PLC has kept and supplied all values since the last call, also that of an earlier process.
+        """
 
     async def read(self) -> list[Sample]:
         """Return the current value of each tag."""

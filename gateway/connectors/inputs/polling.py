@@ -134,7 +134,7 @@ class PolledDevice:
         )
         return MeasuredRead(samples, poll)
 
-    async def run(self, sink: Sink, on_progress: Callable[[], None]) -> None:
+    async def run(self, sink: Sink, on_progress: Callable[[bool], None]) -> None:
         self._schedule.begin(boottime_ms())
         while True:
             now = boottime_ms()
@@ -145,7 +145,7 @@ class PolledDevice:
             else:
                 await asyncio.sleep((self._schedule.next_due(now) - now) / 1000)
 
-    async def _poll(self, names: Set[str] | None, sink: Sink, on_progress: Callable[[], None]) -> None:
+    async def _poll(self, names: Set[str] | None, sink: Sink, on_progress: Callable[[bool], None]) -> None:
         began, fault_before = boottime_ms(), self._reader.fault
         try:
             async with self._reading:
@@ -164,7 +164,7 @@ class PolledDevice:
         self._account_for(rounds, fault, now)
         if names is not None and (fault is None) != (fault_before is None):
             self._schedule.hasten(now)
-        on_progress()
+        on_progress(False)
         if missed_since := [one.due for one in rounds if one.skipped]:
             await sink.missed(MISSED_POLLS, utc_ms() - (now - min(missed_since)), utc_ms())
 

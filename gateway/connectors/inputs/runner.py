@@ -135,6 +135,7 @@ class Runner:
         self._error: InputError | None = None
         self._failures = 0  # in a row
         self._has_worked = False
+        self._is_outage_filled = False  # the one before this connection
         self._changed = asyncio.Event()  # set, and replaced, whenever a state is entered
         self._retry = asyncio.Event()  # ends the pause before the next attempt to connect
         self._stopped = asyncio.Event()
@@ -224,10 +225,11 @@ class Runner:
         slow_retries = max(self._failures - QUICK_RETRIES, 0) if self._has_worked else self._failures
         return backoff(RETRY_S, RETRY_S_MAX, slow_retries)
 
-    def _on_progress(self) -> None:
+    def _on_progress(self, is_whole: bool) -> None:
         self._failures, self._has_worked = 0, True
         self._answered.set()
         if self._state != CONNECTED:
+            self._is_outage_filled = is_whole
             self._enter(CONNECTED, None)
 
     def _enter(self, state: str, error: InputError | None) -> None:
@@ -271,6 +273,8 @@ class Runner:
             "is_clock_disputed": is_clock_disputed,
             "failures": [f"{name}: {why}"[:_TEXT_CHARS_MAX] for name, why in islice(failures.items(), FAILED_SHOWN)],
         }
+        if state == CONNECTED and self._is_outage_filled:
+            progress["is_outage_filled"] = True
         if self._error is not None and self._error.waited_ms:
             progress["waited_ms"] = self._error.waited_ms
         if self._buffer is not None and (unsent_since := self._buffer.unsent_since()) is not None:

@@ -47,6 +47,7 @@ WITNESS_WAIT_MS: Final = 5000  # after its start, for an output's database to co
 STALLS_MAX: Final = 3  # connections in a row in which a subscription delivers nothing, until it is replaced
 PER_NOTIFICATION: Final = 10_000  # the most values that the server may put into one notification
 PROBE_SESSION_MS: Final = 30_000
+_STATE_NAMES: Final[dict[int | None, str]] = {state.value: state.name for state in ua.ServerState}
 _GONE: Final = (ua.StatusCodes.BadNoSubscription, ua.StatusCodes.BadSubscriptionIdInvalid)
 _UNSUPPORTED: Final = (ua.uaerrors.BadServiceUnsupported, ua.uaerrors.BadNotImplemented)
 _UNAVAILABLE: Final = (ua.uaerrors.BadMessageNotAvailable, *_UNSUPPORTED)
@@ -107,8 +108,9 @@ class OpcUa:
         self._next = 0  # the expected sequence number; 0 = unknown
         self._stalls = 0  # connections in a row without an answer to a Publish request
         self._silence_s = 0.0  # the longest time that a Publish request may take
-        # The tags whose current value is due. A resumed subscription reports only changes.
-        self._due = {tag.name for tag in row.tags} if self._saved.subscription else set()
+        self._due: set[str] = set()  # the tags whose current value is due, since a subscription reports only changes
+        self._is_whole = bool(self._saved.complete_to)  # no value was lost since the last progress
+        self._keeps_service_level = False  # some servers always state 0
 
     def _save(self) -> None:
         if self._path is not None:
@@ -210,10 +212,12 @@ class OpcUa:
             found = await browsing.browse(self._nodes, node, recursive)
         return [child for child in found if choice.takes(child["name"])]
 
-    async def run(self, sink: Sink, on_progress: Callable[[], None]) -> None:
+    async def run(self, sink: Sink, on_progress: Callable[[bool], None]) -> None:
         self._sink = sink
+        self.repeat()
         with input_errors():
             try:
+                await self._require_running()
                 await self._subscribe()
                 self._account.resume(boottime_ms())
                 await self._follow(on_progress)
@@ -224,6 +228,19 @@ class OpcUa:
                 if error.code in _GONE:
                     self._saved.subscription = 0
                 raise
+
+    async def _require_running(self) -> None:
+        """A server that is suspended or out of service still answers, and calls its frozen values good."""
+        state, service_level = await self._nodes.condition()
+        self._keeps_service_level |= bool(service_level)
+        if state not in (None, ua.ServerState.Running):
+            why = f"its state is {_STATE_NAMES.get(state, state)}"
+        elif service_level == 0 and self._keeps_service_level:
+            why = "its ServiceLevel is 0"
+        else:
+            return
+        self._is_whole = False
+        raise InputError(f"the server answers, but does not run: {why}")
 
     async def _server_now(self, answered: int = 0, asked: int = 0) -> int:
         """If the server hides its time, that of its last response serves, with the time of that request."""
@@ -318,11 +335,11 @@ class OpcUa:
     def _monitored(self) -> list[Tag]:
         return [tag for tag in self._row.tags if tag not in self._items.refused]
 
-    async def _follow(self, on_progress: Callable[[], None]) -> None:
+    async def _follow(self, on_progress: Callable[[bool], None]) -> None:
         """Fetch and store notifications for ever. Each request acknowledges those that were stored before it."""
         state, session = self._saved, self._nodes.session
         stored: list[int] = []  # sequence numbers
-        save_at = retry_at = retries = 0
+        save_at = retry_at = retries = check_at = 0
         self._stalls += 1
         while True:
             acks = [ua.SubscriptionAcknowledgement(state.subscription, number) for number in stored]
@@ -352,12 +369,16 @@ class OpcUa:
             self._next = message.SequenceNumber + bool(message.NotificationData)
             self._stalls = 0
             self._account.add_round(received)
-            on_progress()
+            if received >= check_at:
+                check_at = received + KEEP_ALIVE_MS
+                await self._require_running()
             if self.cover and self.cover["queue"] == 1 and boottime_ms() - received > 2 * self._row.interval:
                 await self._fill_changed(await self._server_now())
             if not result.MoreNotifications:
                 self._complete(ms_of(message.PublishTime) or now)
                 await self._publish_due(now)
+                on_progress(self._is_whole)
+                self._is_whole = True
                 if received >= retry_at:
                     retries = retries + 1 if self.failures else 0
                     retry_at = received + int(1000 * backoff(RETRY_S, RETRY_S_MAX, retries))
@@ -396,6 +417,7 @@ class OpcUa:
             except _UNAVAILABLE:
                 is_whole = False
         if not is_whole:
+            self.repeat()  # a tag's last change may be among the lost ones
             await self._fill(await self._nodes.read_tags(self._monitored()), now)
         return earlier
 
@@ -454,5 +476,6 @@ class OpcUa:
         self._save_clocks(self._clocks.server.is_unsaved)
         missing_to = await Backfill(self._nodes, self._sink, self._dater).fill(ends, first, last)
         if missing_to is not None:
+            self._is_whole = False
             cause = SERVER_RESTART if first < state.started > missing_to - BOOT_MS else INPUT_GAP
             await self._sink.missed(cause, first + state.clock_offset, missing_to + self._clocks.measured)

@@ -178,5 +178,12 @@ class Nodes:
         value = found.Value and found.Value.Value
         return ms_of(value) if isinstance(value, datetime.datetime) else 0
 
+    async def condition(self) -> tuple[int | None, int | None]:
+        """Return the server's state and its service level. Each is None if the server hides it."""
+        nodes = [ua.NodeId(ua.ObjectIds.Server_ServerStatus_State), ua.NodeId(ua.ObjectIds.Server_ServiceLevel)]
+        values = [data.Value and data.Value.Value for data in await self.read(nodes)]
+        state, service_level = (value if isinstance(value, int) else None for value in values)
+        return state, service_level
+
     async def start_time(self) -> int:
         return await self.server_time(ua.ObjectIds.Server_ServerStatus_StartTime)

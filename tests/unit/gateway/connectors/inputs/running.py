@@ -21,7 +21,7 @@ class Running:
 
     async def __aenter__(self):
         await self.device.connect()
-        self.task = asyncio.create_task(self.device.run(self.sink, lambda: self.answers.append(None)))
+        self.task = asyncio.create_task(self.device.run(self.sink, self.answers.append))
         return self
 
     async def __aexit__(self, *error):

@@ -60,7 +60,7 @@ class Plc:
         async def run():
             while True:
                 with contextlib.suppress(InputError):
-                    await device.run(self, lambda: None)
+                    await device.run(self, lambda _: None)
                 await asyncio.sleep(self.habit("off_s"))
 
         device = self.device(interval, **keys)

@@ -50,7 +50,7 @@ def rig(monkeypatch, tmp_path):
         made.attempts.append(elapsed_ms())
         await sink.publish([Sample("a", 1, 5, GOOD, "")])
         while made.is_on:
-            on_progress()
+            on_progress(made.is_whole)
             await asyncio.sleep(1)
         raise InputError("off")
 
@@ -71,7 +71,7 @@ def rig(monkeypatch, tmp_path):
         now=lambda: 77,
     )
     link = AsyncMock(values=3, close=lambda: None, waiting_since=None, report=AsyncMock(return_value=False))
-    made = SimpleNamespace(device=device, link=link, start=start, is_on=True, attempts=[])
+    made = SimpleNamespace(device=device, link=link, start=start, is_on=True, is_whole=False, attempts=[])
     monkeypatch.setattr(runner, "device_of", lambda *_: device)
     monkeypatch.setattr(runner, "BrokerLink", lambda *_: link)
     monkeypatch.setattr(ControlServer, "start", AsyncMock(side_effect=OSError))
@@ -102,6 +102,19 @@ async def test_the_report_has_the_devices_figures_and_tells_of_a_long_wait_for_t
     )
     await asyncio.sleep(2)
     assert (rig.link.report.call_args.args[0]["state"], rig.device.repeat.call_count) == ("blocked", 1)
+
+
+@in_virtual_time
+async def test_the_first_answer_of_a_connection_tells_whether_the_outage_is_filled(rig):
+    await rig.start(0.5)
+    rig.is_whole = True
+    await asyncio.sleep(2)
+    assert "is_outage_filled" not in rig.link.report.call_args.args[0]
+    rig.is_on = False
+    await asyncio.sleep(1)
+    rig.is_on = True
+    await asyncio.sleep(3)
+    assert rig.link.report.call_args.args[0]["is_outage_filled"]
 
 
 @in_virtual_time

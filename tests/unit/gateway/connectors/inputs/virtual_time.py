@@ -41,7 +41,7 @@ def keep_connected(run):
         while True:
             with contextlib.suppress(InputError):
                 await run.device.connect()
-                await run.device.run(run, lambda: None)
+                await run.device.run(run, lambda _: None)
             await asyncio.sleep(0.5)
 
     run.task = asyncio.create_task(work())

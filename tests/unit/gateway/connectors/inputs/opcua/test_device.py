@@ -154,6 +154,55 @@ async def test_a_downtime_is_a_gap_only_if_the_subscription_is_lost(server, chan
     vars(server).update(change)
     run = await start(server)
     assert (len(server.subscriptions), gaps(run)) == (subscriptions, [(cause, 0, 12_000)] if cause else [])
+    await server.notify(1 if cause else 2)
+    assert (run.answers, run.latest()) == ([cause is None], {"a": 1, "b": 2})
+
+
+@in_virtual_time
+async def test_the_first_progress_follows_the_values_of_all_tags(server):
+    run = await start(server)
+    await server.send(server.message(1, a=dated(1, T)), has_more=True)
+    assert run.answers == []
+    await server.notify(2)
+    assert (run.answers, run.latest()) == ([False], {"a": 1, "b": 2})
+
+
+@in_virtual_time
+async def test_a_change_in_a_lost_notification_is_read(server):
+    run = await following(server)
+    server.values["b"] = dated(9, T + 1500)
+    await server.notify(3, a=7)
+    assert run.latest() == {"a": 7, "b": 9}
+
+
+@pytest.mark.parametrize(
+    ("node", "running", "stopped", "why"),
+    [
+        (ua.ObjectIds.Server_ServerStatus_State, 0, 3, "its state is Suspended"),
+        (ua.ObjectIds.Server_ServiceLevel, 255, 0, "its ServiceLevel is 0"),
+    ],
+)
+@in_virtual_time
+async def test_a_server_that_does_not_run_is_lost_until_it_does(server, node, running, stopped, why):
+    server.values[node] = dated(running, T)
+    run = await following(server)
+    server.values[node] = dated(stopped, T)
+    await asyncio.sleep(2)
+    await server.notify(2)
+    for _ in range(2):
+        with pytest.raises(InputError, match=f"does not run: {why}"):
+            await run.task
+        await stop(run)
+        await run.__aenter__()
+    server.values[node] = dated(running, T)
+    await server.notify(2)
+    assert (run.answers, run.latest()) == ([False, False], {"a": 1, "b": 2})
+
+
+@in_virtual_time
+async def test_a_service_level_that_is_always_0_means_nothing(server):
+    server.values[ua.ObjectIds.Server_ServiceLevel] = dated(0, T)
+    assert (await following(server)).answers == [False]
 
 
 @pytest.mark.parametrize(("queue", "retransmits"), [(1, True), (50, False)])
@@ -323,7 +372,7 @@ async def test_history_and_bad_marks_are_corrected_like_live_values(server):
     server.history = {"a": [dated(1, T - 9), dated(3, T + 1500)]}
     await server.notify(3, a=7)
     await run.device.mark_lost(run)
-    assert rows(run) == [(3, 1500, GOOD), (7, 2000, GOOD), (None, 3000, BAD), (None, 3000, BAD)]
+    assert rows(run) == [(3, 1500, GOOD), (7, 2000, GOOD), (2, 1000, GOOD), (None, 3000, BAD), (None, 3000, BAD)]
 
 
 @in_virtual_time
@@ -342,7 +391,7 @@ async def test_a_value_keeps_its_time_over_a_restart_although_the_offset_has_cha
 @in_virtual_time
 async def test_the_first_values_wait_a_moment_for_the_gateways_clock_to_be_confirmed(server):
     server.is_confirmed = False
-    run = await start(server)
+    run = await start(server, names="a")
     await server.notify(1, a=1)
     server.is_confirmed = True
     await asyncio.sleep(1)
