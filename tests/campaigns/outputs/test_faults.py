@@ -38,7 +38,8 @@ class Campaign:
         self.expected, self.messages, self.refused = [], 0, set()
         self.began_ms = time.time_ns() // 10**6
         database.refuse_booleans(self.began_ms, ["running", *FLAGS] if self.has_burst else ["running"])
-        site.add_output(database, "--timeout 2s --json", self.link.port)
+        # The readings' times hardly move, so on a slow machine the gateway would take them for wrong clocks.
+        site.add_output(database, "--timeout 2s --json --own-times", self.link.port)
 
     def send(self, refused=0):
         """Two readings of each name share a millisecond. A refused one also has values that must be stored.
