@@ -200,7 +200,7 @@ class Definitions:
         if last is None or last.names != names or last.source != source:
             if len(set(names)) < len(names):
                 return None
-            self._last_series = SeriesSet(source, names)
+            self._last_series = SeriesSet(source, names, [""])
         return self._last_series
 
 

@@ -21,8 +21,6 @@ from gateway.broker.features.conversion.from_gateways import are_kept_apart
 from gateway.broker.features.conversion.sparkplug_births import add_births, note_birth
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.broker.features.state_port import StatePort
-from gateway.common.base.acl import covers
-from gateway.common.base.source_tags import SPARKPLUG
 
 
 @final
@@ -56,14 +54,6 @@ class BridgePort:
         if session is not None and source is not None and source.kind <= DBIRTH and not message.late:
             note_birth(core, session, source, Birth(message.offset, message.received, message.payload))
         add_births(core, session, message)
-
-    def has_lost_its_mapping(self, key: str) -> bool:
-        """Tell whether the gateway has published for "GROUP/NODE", and no mapping can make that node any more."""
-        node = self._core.nodes.by_key.get(key)
-        if node is None or not node.mapped:
-            return False
-        birth_topic = f"{SPARKPLUG}{node.group}/NBIRTH/{node.edge}"
-        return not any(covers(nodes, birth_topic) for _plain, nodes in self._core.limits.mappings)
 
     def take_events(self) -> list[Event]:
         events = self._core.nodes.events

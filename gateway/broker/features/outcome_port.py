@@ -7,10 +7,11 @@ names them by ``sid``, their stored id, and they may have ended since. ``queues`
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.client.policy import may_read_engine
-from gateway.broker.core.log import interruptions
+from gateway.broker.core.log import hearing
 from gateway.broker.core.log.outcomes import is_device
 from gateway.broker.core.log.quota_shares import steady_quota
 from gateway.broker.core.model.broker_state import Core
+from gateway.broker.core.model.presence import Carrier
 from gateway.broker.core.model.session import Session
 from gateway.broker.core.model.unset_clock import Misdated
 from gateway.broker.core.pressure.eviction import is_declared
@@ -43,6 +44,7 @@ class OutcomePort:
         self._core = core
         self.state_port = core.port(StatePort)
         self.state = core.outcomes
+        self.presences = core.presences
         self._patterns: list[str] = []  # the collectors' client ids
         self._any_pattern = any_of([])
         self.queues = QueueAges(core)
@@ -53,16 +55,11 @@ class OutcomePort:
     def take_lags(self) -> list[Lag]:
         return conversion_of(self._core).exact_times.lags.take()
 
-    def heard_until(self, now: int) -> int:
-        """Return the UTC ms up to which each connected device is known to have been alive. ``now`` is monotonic."""
-        return self._core.utc_at(interruptions.heard_until(self._core, now))
+    def stored_source(self, topic: str) -> str:
+        return hearing.stored_source(self._core, topic)[0]
 
-    def connected_publishers(self) -> dict[str, list[str]]:
-        return interruptions.connected_publishers(self._core)
-
-    def is_connected(self, client_id: str) -> bool:
-        session = self._core.sessions.get(client_id)
-        return session is not None and session.connection is not None
+    def new_carrier(self, now: int) -> Carrier:
+        return Carrier(None, now, self._core.arrivals)
 
     def take_misdated(self) -> list[Misdated]:
         """Return the deliveries that steps of the clock have shown to be misdated since the last call."""

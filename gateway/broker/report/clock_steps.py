@@ -52,7 +52,7 @@ class ClockSteps:
         ledger.traffic.step(step)
         state.step(step, self._port.offset_ms())
         ledger.marks.step(step)
-        outcomes.cut_off = {name: (topics, step.time(at)) for name, (topics, at) in outcomes.cut_off.items()}
+        self._port.presences.step(step.time)
         # The arrival times of messages that were queued long after they arrived: cover the old and the new ones.
         outcomes.backdated = {
             sid: (min(first, first + step.ms), max(last, last + step.ms))

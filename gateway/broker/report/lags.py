@@ -1,8 +1,7 @@
-"""Find the times that the values of a gap or an interruption may have, if they are dated long before their arrival.
+"""Find the times that the values of a gap may have, if they are dated long before their arrival.
 
-A lost message often cannot be read any more, so its source's lags of that hour stand for it. For an interruption, only
-the lags count that had arrived before it. Lags are recorded as intervals that cover both the arrivals and the values'
-times, so that a report on either finds them.
+A lost message often cannot be read any more, so its source's lags of that hour stand for it. Lags are
+recorded as intervals that cover both the arrivals and the values' times, so that a report on either finds them.
 ``features/conversion/lags.py`` defines a lag.
 """
 
@@ -18,8 +17,7 @@ from gateway.common.util.filter_index import FilterIndex
 
 # The causes of the intervals. Each is followed by the lag's ms.
 _OF_HOUR: Final = "lag "
-_FROM_ARRIVAL: Final = "behind "
-_ROUNDING_MS: Final = 1000  # an interruption may seem to begin just before the arrival of its last message
+_FROM_ARRIVAL: Final = "behind "  # only in the records of 0.10.0, whose interruptions have times of arrival
 
 
 class Measured(NamedTuple):
@@ -33,12 +31,8 @@ class Measured(NamedTuple):
 def record_lag(records: Records, source: str, lag_ms: int, arrived: int) -> None:
     """With this id and kind, no release takes the intervals for gaps."""
     hour_start = arrived - arrived % HOUR_MS
-    if lag_ms:
-        key = (INTERRUPTIONS, source, f"{_OF_HOUR}{lag_ms}", CONFIRMED)
-        records.add(key, hour_start - lag_ms, hour_start + HOUR_MS - 1)
-    # A device that sends seldom may die before its first message of the next hour.
-    key = (INTERRUPTIONS, source, f"{_FROM_ARRIVAL}{lag_ms}", CONFIRMED)
-    records.add(key, arrived - lag_ms - _ROUNDING_MS, hour_start + 2 * HOUR_MS - 1)
+    key = (INTERRUPTIONS, source, f"{_OF_HOUR}{lag_ms}", CONFIRMED)
+    records.add(key, hour_start - lag_ms, hour_start + HOUR_MS - 1)
 
 
 @final

@@ -13,6 +13,7 @@ from gateway.broker.report.closures import Closures
 from gateway.broker.report.destinations import Destinations
 from gateway.broker.report.records import ALL, Key, Records
 from gateway.broker.report.state import (
+    PRESENCE_KEY,
     State,
     is_readable,
     stored_destinations,
@@ -52,6 +53,7 @@ class Ledger:
         self.state = found or State()
         self.archive = Archive(stored_rows(stored), self.state.next_row)
         self.pending = Records()
+        self.stored_presence = stored.get(PRESENCE_KEY, b"")
         self.traffic = TrafficRecords(port.state.traffic, stored)
         self.closures = Closures(stored)
         self.marks = Marks(port, stored_mark(stored), write_witness)

@@ -72,7 +72,6 @@ class LedgerWriter:
         self._outcomes.at_risk.pop(ALL, None)  # this save has the drops before any queue
         self._outcomes.sources = set()
         ledger.destinations.check_ended(collected_at)
-        ledger.state.connected = port.connected_publishers()
         self._fold(self._take_pending())
         ledger.archive.changes |= ledger.traffic.save(
             ledger.now(), port.offset_ms(), port.quota_bytes(), KEEP_MS, port.is_stopping()
@@ -89,7 +88,6 @@ class LedgerWriter:
         for records in (archive.recent, ledger.pending, provisional):
             recent.update(records)
         rows = [*archive.rows, row_of(archive.next_number, recent, ledger.now())]
-        ledger.state.cut_off = self._outcomes.cut_off
         paused = QueuedRanges(ALL, False, True, self._port.queues.paused(ledger.now()), [])
         stored = {row.key: row.pack() for row in rows} | ledger.destinations.rows() | state_rows(ledger.state)
         ledger.closures.settle(self._queues.has_delivered)
@@ -128,7 +126,7 @@ class LedgerWriter:
         state.queues = [queue for queue in self._queues.describe(sids, True, delayed) if queue.waiting or queue.handled]
         if others:
             state.queues.append(QueuedRanges(ALL, False, True, others, []))
-        state.exposed, state.backdated, state.cut_off = self._exposed(), self._backdated(), self._outcomes.cut_off
+        state.exposed, state.backdated = self._exposed(), self._backdated()
         self._put_state()
 
     def _exposed(self) -> list[int]:

@@ -10,21 +10,17 @@ from gateway.broker.core.model.outcomes import (
     LOST,
     NOW,
     SENT,
-    UNCERTAIN,
     UNCONFIRMED,
     Loss,
 )
 from gateway.broker.machines import sources
 from gateway.broker.report.lags import record_lag
 from gateway.broker.report.ledger import Ledger
-from gateway.broker.report.records import ALL, INTERRUPTIONS, key_of_doubles
+from gateway.broker.report.records import ALL, key_of_doubles
 from gateway.broker.report.replays import ReplayProgress, Unconfirmed
 from gateway.broker.report.state import Destination, Rejection
 from gateway.common.base.destinations import ENGINE_ID, SPARKPLUG_HOST
 from gateway.common.status.drop_reasons import DROP_REASONS
-from gateway.common.status.report import (
-    CONNECTION,
-)
 
 
 @final
@@ -68,10 +64,6 @@ class OutcomeReader:
             outcomes.backdated.pop(sid, None)
             outcomes.at_risk.pop(sid, None)
             outcomes.read_to.pop(sid, None)
-        for topics, first, last in outcomes.returned:
-            for source in topics:
-                self._ledger.pending.add((INTERRUPTIONS, source, CONNECTION, UNCERTAIN), first, last)
-        outcomes.returned = []
         for rejected in outcomes.rejected:
             own = [sources.of_topic(topic) for topic in rejected.topics]
             self._ledger.state.add_rejection(Rejection(self.collected_at, utc, rejected.client_id, rejected.why, own))

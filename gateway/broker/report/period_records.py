@@ -18,8 +18,8 @@ from gateway.broker.core.model.outcomes import (
     UNCONFIRMED,
 )
 from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
+from gateway.broker.core.model.presence import FILLED, RESTATED
 from gateway.broker.machines import sources
-from gateway.broker.report import stops
 from gateway.broker.report.archive import ArchiveRow, stored_rows
 from gateway.broker.report.attribution import Attribution
 from gateway.broker.report.closures import FILLING_PREFIX, Closed, stored_ignored
@@ -32,8 +32,10 @@ from gateway.broker.report.records import (
     Interval,
     Key,
     Records,
+    cause_and_device,
     join_distance,
     joined,
+    key_of_note,
 )
 from gateway.broker.report.state import (
     RESTART_MS,
@@ -54,12 +56,14 @@ from gateway.common.status.report import (
     INPUT_OFFLINE,
     NO_RECORDS,
     NO_SESSION,
+    OFFLINE,
     POSSIBLE_DOUBLES,
     REMOVED,
     RESTORE,
     TABLE_LOST,
     DoublesRow,
 )
+from gateway.common.util.periods import divided
 
 PADDING_MS: Final = 1000  # a device's own time differs a little from the arrival time
 _DECLARED_ID: Final = 2**53  # above those of all stored destinations
@@ -93,7 +97,6 @@ class PeriodRecords:
         self._read(rows)
         if (previous := stored.previous) is not None and (previous.alive is not None or not previous.never_recorded):
             self._add(since_last_run(found, self.mark, rows, previous, previous.alive or stored.now, stored.now))
-            self.state.add_stop(previous.alive or stored.now, stored.now, False, self.state.stopped_sources)
         self._add(self._open_gaps())
         self._add_repairs(stored.rows)
         # Totals that were merged to save room no longer tell which destination only had its messages sent.
@@ -101,6 +104,8 @@ class PeriodRecords:
         coarse = [row for row in rows if row.detail and self.touches(row.first, row.last)]
         self.merged_before = min(max(row.last for row in coarse), stored.now) if coarse else None
         self.attribution = Attribution(query, self.destinations)
+        self._lasting = {(source, device, cause) for source, device, cause, _since in self.state.absences}
+        self._lasting.update((source, None, cause) for source, cause, _since in self.state.lapses)
         self.lags = RecordedLags(self._intervals)
 
     def _add_declared(self) -> None:
@@ -175,8 +180,8 @@ class PeriodRecords:
         found = Records()
         for first, last, _ in self.state.downtimes:
             add_downtime(found, first, last)
-        for stop in self.state.stops:
-            stops.add_gaps(found, stop)
+        for source, device, cause, since in self.state.absences:
+            found.add(key_of_note(source, device, cause), since, max(since, self._now))
         if self.state.unrescued is not None:
             found.add((ALL, sources.ANY, NO_RECORDS, UNCERTAIN), *self.state.unrescued)
         if self.state.expired:
@@ -203,7 +208,7 @@ class PeriodRecords:
         # by destination and the kind of gap that they cancel, and then by source
         closing: dict[tuple[int, int], dict[str, list[_Cancellation]]] = {}
         for (id, source, _, kind), intervals in self._intervals.items():
-            if kind in (REQUEUED, CONFIRMED):
+            if kind in (REQUEUED, CONFIRMED) and id != INTERRUPTIONS:
                 known = closing.setdefault((id, DEAD if kind == REQUEUED else UNCONFIRMED), {}).setdefault(source, [])
                 known.extend(_Cancellation(first, last, messages) for first, last, messages, _ in intervals)
         left: dict[Key, list[Interval]] = {}
@@ -214,10 +219,11 @@ class PeriodRecords:
                 intervals = _still_open(joined(intervals, JOIN_MS), source, closing[id, kind])
             left.setdefault((id, source, cause, LOST if kind == UNCONFIRMED else kind), []).extend(intervals)
         for key, intervals in left.items():
-            id, source, _cause, _kind = key
+            id, source, stored_cause, kind = key
             if self.attribution.is_from_source(id, source):
+                cause, device = cause_and_device(stored_cause)
                 for first, last, messages, merged in joined(intervals, join_distance(key, JOIN_MS)):
-                    gap = Gap(*key, first, last, messages, merged)
+                    gap = Gap(id, source, cause, kind, first, last, messages, merged, device)
                     if self.concerns(gap) if by_own_time else self.touches(first, last):
                         yield from self._unfilled(gap)
 
@@ -236,6 +242,8 @@ class PeriodRecords:
         """Take the messages that a resend has delivered out of a gap, and out of the totals."""
         if gap.cause == RESTORE and gap.id == ALL:
             return self._after_rescue(gap)
+        if gap.cause == GATEWAY_DOWN and gap.id == ALL:
+            return self.divided_by_buffer(gap)[1]
         if gap.cause == REMOVED and (self.filled.until(gap) or 0) >= gap.last:  # it has no count to compare with
             self.filled_gaps.append(gap._replace(messages=self.filled.messages(gap)))
             return []
@@ -251,6 +259,24 @@ class PeriodRecords:
                 hours[hour][index] -= taken
                 left -= taken
         return [gap._replace(messages=gap.messages - filled)] if filled < gap.messages else []
+
+    def divided_by_buffer(self, gap: Gap) -> tuple[list[Gap], list[Gap]]:
+        """Return the parts of a gap or an interruption that its source's buffer has supplied, and the others."""
+        supplied = self._intervals.get(key_of_note(gap.source, gap.device, FILLED), ())
+        filled, unfilled = divided((gap.first, gap.last), (interval[:2] for interval in supplied))
+        if not filled:
+            return [], [gap]
+        return [gap.within(part) for part in filled], [gap.within(part) for part in unfilled]
+
+    def is_restated(self, gap: Gap) -> bool:
+        """Tell whether all values of a source hold from the end of its interruption. For 0.10.0, a node's did."""
+        if not 0 < self.state.presence_since <= gap.last:
+            return bool(sources.node_of(gap.source)) and gap.cause in (CONNECTION, OFFLINE)
+        restated = self._intervals.get(key_of_note(gap.source, gap.device, RESTATED), ())
+        return any(interval.last == gap.last for interval in restated)
+
+    def is_lasting(self, gap: Gap) -> bool:
+        return gap.last >= self._now and (gap.source, gap.device, gap.cause) in self._lasting
 
     def _after_rescue(self, gap: Gap) -> list[Gap]:
         """Return what is left of a restore's gap once destinations have got the replaced gateway's messages.
@@ -291,10 +317,8 @@ class PeriodRecords:
         ]
 
     def ongoing(self) -> Iterator[Gap]:
-        """Yield the interruptions that have not ended."""
-        offline = [(source, cause, since) for source, (cause, since) in self.state.offline.items()]
-        offline += [(source, CONNECTION, since) for topics, since in self.state.cut_off.values() for source in topics]
-        for source, cause, since in (*dict.fromkeys(offline), *self.state.lapses):
+        """Yield the lapses that have not ended."""
+        for source, cause, since in self.state.lapses:
             if (
                 cause != INPUT_OFFLINE
                 and self.touches(since, self._now)

@@ -7,12 +7,14 @@ from gateway.broker.report.records import Gap
 from gateway.common.base.acl import covers
 from gateway.common.status import report
 from gateway.common.util.filter_index import FilterIndex
+from gateway.common.util.periods import divided
 
 _OF_A_MACHINE_THAT_IS_OFF: Final = frozenset(
     {
         report.CONNECTION,
         report.OFFLINE,
         report.SILENCE,
+        report.UNREADABLE,
         report.FAILING_TAGS,
         report.MISSED_POLLS,
         report.INPUT_SHORTFALL,
@@ -36,21 +38,10 @@ def divide(gaps: Iterable[Gap], pauses: Sequence[Gap]) -> Divided:
         if gap.cause == report.PAUSED:
             found.planned.append(gap)
         elif pauses and gap.cause in _OF_A_MACHINE_THAT_IS_OFF:
-            _cut(gap, [pause for pause in index.overlapping(gap.source) if covers(pause.source, gap.source)], found)
+            own = [pause for pause in index.overlapping(gap.source) if covers(pause.source, gap.source)]
+            inside, outside = divided((gap.first, gap.last), [(pause.first, pause.last) for pause in own])
+            found.planned.extend(map(gap.within, inside))
+            found.unplanned.extend(map(gap.within, outside))
         else:
             found.unplanned.append(gap)
     return found
-
-
-def _cut(gap: Gap, pauses: list[Gap], found: Divided) -> None:
-    rest = gap
-    for pause in sorted(pauses, key=lambda pause: pause.first):
-        if pause.last < rest.first or pause.first > rest.last:
-            continue
-        if rest.first < pause.first:
-            found.unplanned.append(rest._replace(last=pause.first))
-        found.planned.append(rest._replace(first=max(rest.first, pause.first), last=min(rest.last, pause.last)))
-        if rest.last <= pause.last:
-            return
-        rest = rest._replace(first=pause.last)
-    found.unplanned.append(rest)

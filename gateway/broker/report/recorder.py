@@ -15,18 +15,16 @@ from gateway.broker.core.model.outcomes import (
     LOST,
     UNCERTAIN,
 )
-from gateway.broker.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Event
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.machines import sources
-from gateway.broker.report import awaited, misdated, stops
-from gateway.broker.report.absentees import Absentees
+from gateway.broker.report import awaited, misdated
 from gateway.broker.report.clock_steps import ClockSteps
 from gateway.broker.report.closures import IGNORED_MAX, ClosedGap, Closure
-from gateway.broker.report.last_heard import LastHeard
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.ledger_writer import LedgerWriter
 from gateway.broker.report.lost_rows import LostRows
 from gateway.broker.report.outcome_reader import OutcomeReader
+from gateway.broker.report.presence_records import PresenceRecords
 from gateway.broker.report.queues import QueueReader
 from gateway.broker.report.records import ALL, INTERRUPTIONS, RecordedStep, Records
 from gateway.broker.report.recovery import recover
@@ -45,19 +43,16 @@ from gateway.common.base.topics import matches
 from gateway.common.control.results import LiveRecords
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.status.report import (
-    CONNECTION,
     CRASH,
     FAILING_TAGS,
     INPUT_GAPS,
     INPUT_OFFLINE,
     NO_DESTINATION,
-    OFFLINE,
     SEQ_GAP,
 )
 
 CHECKS_PER_TICK: Final = 40
-_OWN_MESSAGE_MS: Final = 1000  # so soon after its last packet, a message may still be that of the lost client
-_OF_INPUTS: Final = (CONNECTION, FAILING_TAGS, INPUT_OFFLINE)  # the causes of their lapses
+_OF_INPUTS: Final = (FAILING_TAGS, INPUT_OFFLINE)  # the causes of their lapses
 
 
 def _count_current_values(destination: Destination, retained: Mapping[str, int]) -> int:
@@ -139,18 +134,17 @@ class Recorder:
             ledger, min(ledger.utc(), previous.alive or NEVER), replay_of, lambda *loss: self.on_node_loss(*loss)
         )
         self._clock = ClockSteps(ledger)
-        self._stops = stops.StopWatch(ledger.state, port.state.traffic, now())
-        self._started = now()
+        self.presences = PresenceRecords(ledger)
         self._writer = LedgerWriter(ledger, self._queues)
         self._unchecked: list[int] = []  # the sids that ``tick`` has yet to check in this round
         _guarded(lambda self: self._resume(previous, era))(self)
-        self._absentees = Absentees(ledger)
         port.state.before_commit = self._write_urgent
         port.state.judge = self._reader.judge
 
     def _resume(self, previous: Previous, era: str) -> None:
         recorded_to = recover(self._ledger, self._clock, previous, era)
         self.previous_end = self._clock.missed.time(self.previous_end)
+        self.presences.resume(recorded_to, previous.crashed)
         # The ACL may have changed, and sessions expired, while the broker was down.
         self._reader.collected_at = recorded_to
         self.collect()
@@ -174,6 +168,7 @@ class Recorder:
     def collect(self) -> None:
         """Take what the core has noted."""
         self._reader.collect()
+        self.presences.collect()
 
     @contextlib.contextmanager
     def removing_drained(self, client_id: str) -> Iterator[None]:
@@ -198,34 +193,6 @@ class Recorder:
         return self._reader.take_alarming()
 
     # Other sources of gaps
-
-    def node_event(self, event: Event) -> None:
-        """Open or close the interruption of a Sparkplug node."""
-        source, state = node_filter(event.node.key), self._ledger.state
-        if event.kind in (DIED, LEFT):
-            lost = event.kind == LEFT and not event.is_clean_disconnect
-            state.note_offline(source, CONNECTION if lost else OFFLINE, self._last_sign_of_life(event))
-        elif event.kind in (BORN, FORGOTTEN):
-            self.node_back(event.node.key, event.at or self._ledger.utc())
-
-    def _last_sign_of_life(self, event: Event) -> int:
-        """A node that reports by exception may have sent only pings for a long time."""
-        heard = event.last_heard_utc or event.at
-        if event.connection is None:
-            return heard
-        return max(heard, int(event.connection.last_packet_at) + self._port.offset_ms())
-
-    def node_back(self, node: str, at: int) -> None:
-        """End the interruption of a Sparkplug node, if it has one."""
-        source = node_filter(node)
-        if (interruption := self._ledger.state.end_offline(source)) is not None:
-            cause, since = interruption
-            self._ledger.pending.add((INTERRUPTIONS, source, cause, UNCERTAIN), since, at)
-            self._ledger.store_soon()  # with the node's birth, so that a crash cannot hide it
-
-    def node_away(self, node: str, since: int) -> None:
-        """Note a node that was connected when the previous run ended, or has left a connection without a birth."""
-        self._ledger.state.note_offline(node_filter(node), CONNECTION, self._clock.missed.time(since))
 
     def nodes_cut_off(self, nodes: Iterable[str]) -> None:
         """Note the nodes without a buffer that a planned stop is about to cut off, whatever their QoS."""
@@ -309,70 +276,6 @@ class Recorder:
         self._ledger.pending.add((ALL, source, CRASH, UNCERTAIN), first, now)
         self._ledger.store_soon()
 
-    def clients_cut_off(self) -> dict[str, int]:
-        """Return when the publishers that have not returned were cut off, by client id."""
-        return {client_id: since for client_id, (_topics, since) in self._port.state.cut_off.items()}
-
-    def topics_cut_off(self) -> dict[str, tuple[list[str], int]]:
-        """Like ``clients_cut_off``, with the topics of each publisher."""
-        return dict(self._port.state.cut_off)
-
-    def nodes_offline(self) -> dict[str, int]:
-        """Return since when Sparkplug nodes have been offline, by their filters."""
-        return {source: since for source, (_cause, since) in self._ledger.state.offline.items()}
-
-    def client_replaced(self, client_id: str, at: int) -> None:
-        """End the interruption of a publisher that has returned under another client id."""
-        topics, _since = self._port.state.cut_off[client_id]
-        self.topics_replaced(client_id, topics, at)
-
-    def topics_replaced(self, client_id: str, replaced: list[str], at: int) -> None:
-        """End the interruption of some topics of a publisher, since another device now sends in their place."""
-        cut_off = self._port.state.cut_off
-        topics, since = cut_off.pop(client_id)
-        self._port.state.returned.append((replaced, since, at))
-        if others := sorted(set(topics) - set(replaced)):
-            cut_off[client_id] = (others, since)
-
-    def follow_nameless(self, has_assigned_id: Callable[[str], bool]) -> None:
-        """End the interruptions of clients without an id on each topic that has had a later message, from anybody."""
-        outcomes = self._port.state
-        nameless = {client_id: cut for client_id, cut in outcomes.cut_off.items() if has_assigned_id(client_id)}
-        if not nameless:
-            return
-        last_heard = LastHeard(self._ledger)
-        for client_id, (topics, since) in nameless.items():
-            resumed = [topic for topic in topics if last_heard.of(topic) > since + _OWN_MESSAGE_MS]
-            if resumed:
-                self.topics_replaced(client_id, resumed, max(map(last_heard.of, resumed)))
-
-    def clients_retired(self, is_retired: Callable[[str], bool]) -> None:
-        """Drop the open interruptions of the client ids that will not return."""
-        cut_off = self._port.state.cut_off
-        for client_id in list(filter(is_retired, cut_off)):
-            del cut_off[client_id]
-
-    def source_retired(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> None:
-        """Drop the interruptions that the removal of a machine's sessions has just opened."""
-        self._ledger.state.forget_offline(is_its_topic)
-        for client_id in self._cut_off_among(client_ids, is_its_topic):
-            del self._port.state.cut_off[client_id]
-
-    def source_retiring(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> None:
-        """End the open interruptions of a machine that will not return. Its last values have not held meanwhile."""
-        now = self._ledger.utc()
-        for source in list(filter(is_its_topic, self._ledger.state.offline)):
-            self.node_back(sources.node_of(source), now)
-        for client_id in self._cut_off_among(client_ids, is_its_topic):
-            self.client_replaced(client_id, now)
-
-    def _cut_off_among(self, client_ids: Container[str], is_its_topic: Callable[[str], bool]) -> list[str]:
-        return [
-            client_id
-            for client_id, (topics, _since) in self._port.state.cut_off.items()
-            if client_id in client_ids or all(map(is_its_topic, topics))
-        ]
-
     def may_have_missed(self, client_id: str, node: str, cause: str, since: int) -> None:
         """Record that a destination may lack messages from ``since`` to now, of one node or, with "", of any source."""
         for destination in self._destinations.by_sid.values():
@@ -439,9 +342,9 @@ class Recorder:
     def stopping(self) -> None:
         """Call before the last save."""
         collected = {topic for destination in self._destinations.by_sid.values() for topic in destination.topics}
-        unreachable = {topic for topic, cause, _since in self.lapses() if cause == CONNECTION}
-        self._stops.stopping(collected, set(self.polled_topics) - unreachable, self._ledger.now())
-        self._ledger.state.await_return(self._port.state.left_at_stop)
+        polled = set(self.polled_topics) - {absence.source for absence in self.presences.absences()}
+        cut_off = polled.union(self._port.state.traffic.cut_off)
+        self.presences.stopping({one for one in cut_off if any(sources.concerns(one, own) for own in collected)})
         self._ledger.marks.force()
 
     def stopped(self) -> None:
@@ -481,8 +384,6 @@ class Recorder:
             self.on_step(step)
             misdated.record_polls(self._ledger, self.polled_topics, self.undated_topics, step)
         misdated.record_deliveries(self._ledger)
-        self._stops.tick(self._ledger.pending, self._ledger.now(), self._ledger.utc())
-        self._absentees.follow(self._ledger.now() - self._started)
         self._clock.missed = self._clock.missed._replace(ms=0)
         self.traffic.tick(self._ledger.now(), self._port.offset_ms())
         self._clock.follow_synchronisation()
@@ -513,6 +414,7 @@ class Recorder:
     def save(self) -> None:
         """Save everything with the next commit, which is due at once if anything has changed."""
         self.collect()
+        self.presences.save()
         self._writer.save(self._reader.collected_at)
 
     def traffic_rows(self) -> Iterator[list[str]]:
@@ -522,4 +424,5 @@ class Recorder:
     def snapshot(self) -> LiveRecords:
         """Return all rows as they would be saved now, and the queues, for the control socket."""
         self.collect()
+        self._ledger.state.absences = self.presences.absences()
         return self._writer.snapshot(self._reader.collected_at, self._reader.unconfirmed.provisional())

@@ -9,14 +9,19 @@ import zlib
 from collections.abc import Container, Iterator
 from typing import Final, NamedTuple, Self, final
 
-from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS, REQUEUED
+from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS, REQUEUED, UNCERTAIN
+from gateway.broker.core.model.presence import FILLED, RESTATED
 from gateway.broker.machines import sources
 from gateway.common.errors import reraised
-from gateway.common.status.report import GATEWAY_DOWN, POSSIBLE_DOUBLES
+from gateway.common.status.report import CONNECTION, GATEWAY_DOWN, OFFLINE, POSSIBLE_DOUBLES, SILENCE, UNREADABLE
 
 # These two stand in place of a destination's id.
 ALL: Final = 0  # for a gap before any queue, which can concern every destination
 INTERRUPTIONS: Final = -1  # for a time in which a source or the gateway was offline
+
+_OF_DEVICE: Final = " of "  # in a stored cause, before the name of a device
+_OF_PRESENCE: Final = (CONNECTION, OFFLINE, SILENCE, UNREADABLE, RESTATED)
+_MARGINS_MS: Final = 2000  # the margins of two such interruptions leave no shorter time between them
 
 type Key = tuple[int, str, str, int]  # destination id, source, cause, kind
 type Period = tuple[int, int, int]  # destination id, first hour since the epoch, number of hours
@@ -42,6 +47,10 @@ class Gap(NamedTuple):
     last: int
     messages: int
     merged: int
+    device: str | None = None  # of an interruption: as in a ``Note``
+
+    def within(self, period: tuple[int, int]) -> Gap:
+        return self._replace(first=period[0], last=period[1])
 
 
 class Detail(NamedTuple):
@@ -134,7 +143,8 @@ class Records:
             wider_source = sources.prefix(source, detail.levels)
             if (wider_id, wider_source) != (id, source):
                 intervals = [Interval(first, last, messages, merged=1) for first, last, messages, _ in intervals]
-            wider.setdefault((wider_id, wider_source, cause, kind), []).extend(intervals)
+            wider_cause = cause if detail.hours == 1 else cause_and_device(cause)[0]
+            wider.setdefault((wider_id, wider_source, wider_cause, kind), []).extend(intervals)
         for key, intervals in wider.items():
             made._add(key, intervals, detail.join_ms)
         return made
@@ -220,10 +230,24 @@ def key_of_doubles(source: str) -> Key:
     return INTERRUPTIONS, source, POSSIBLE_DOUBLES, CONFIRMED
 
 
+def key_of_note(source: str, device: str | None, cause: str) -> Key:
+    """A release that knows no devices takes the key for the whole source, and skips what is no interruption."""
+    kind = CONFIRMED if cause in (FILLED, RESTATED) else UNCERTAIN
+    return INTERRUPTIONS, source, cause if device is None else cause + _OF_DEVICE + device, kind
+
+
+def cause_and_device(stored_cause: str) -> tuple[str, str | None]:
+    cause, separator, device = stored_cause.partition(_OF_DEVICE)
+    return cause, device if separator else None
+
+
 def join_distance(key: Key, join_ms: int) -> int:
-    """Keep downtimes apart as long as possible: the gateway has recorded between them."""
-    _id, _source, cause, _kind = key
-    return 0 if cause == GATEWAY_DOWN and join_ms <= HOUR_MS else join_ms
+    """Keep downtimes and interruptions apart as long as possible: the time between them is known."""
+    id, _source, stored_cause, _kind = key
+    cause = cause_and_device(stored_cause)[0]
+    if cause in (GATEWAY_DOWN, FILLED) and join_ms <= HOUR_MS:
+        return 0
+    return _MARGINS_MS if id == INTERRUPTIONS and cause in _OF_PRESENCE and join_ms <= JOIN_MS else join_ms
 
 
 def joined(intervals: list[Interval], join_ms: int) -> list[Interval]:

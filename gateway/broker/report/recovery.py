@@ -5,7 +5,6 @@ from typing import Final
 from gateway.broker.core.model.message import PROVISIONAL
 from gateway.broker.core.model.outcomes import UNCERTAIN
 from gateway.broker.machines.sources import ANY
-from gateway.broker.report import stops
 from gateway.broker.report.clock_steps import ClockSteps
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.records import ALL
@@ -42,18 +41,16 @@ def recover(ledger: Ledger, clock: ClockSteps, previous: Previous, era: str) -> 
     ledger.marks.resume(witness, alive)
     recorded_to = min(alive, utc)
     state.note_inputs_stopped(recorded_to)
-    state.await_return({client_id: (topics, recorded_to) for client_id, topics in state.connected.items()})
     state.settle_downtimes(ledger.pending, DOWNTIMES_MAX if same_boot else 0)
-    stops.settle(state, ledger.pending, stops.STOPS_MAX - 1 if same_boot else 0)
-    cut_off = state.take_stopped_sources()
     if not is_new:
         previous = _compared_with_era(ledger, previous._replace(witness=witness), era, utc < alive)
         missed = since_last_run(found, mark, stored_archive, previous, alive, utc)
         # The downtime is kept out of the records while a step of the clock may yet move its ends.
         if down := missed.intervals.pop(DOWNTIME, None):
             ended = down[0].first if down[0].first < utc else down[-1].last  # the clock may have gone back
-            state.note_downtime(ended, utc, same_boot, cut_off)
+            state.note_downtime(ended, utc, same_boot)
         ledger.pending.update(missed)
+        state.earlier_gaps.clear()
         _follow_stale_start(ledger, previous, alive, same_boot)
     if previous.meta.get(FROM_BACKUP):
         state.note_restore(max(utc, alive))
@@ -105,4 +102,3 @@ def _restore_outcomes(ledger: Ledger) -> None:
         if destination is not None and destination.sid:
             early, late = outcomes.backdated.get(destination.sid, (first, last))
             outcomes.backdated[destination.sid] = (min(first, early), max(last, late))
-    outcomes.cut_off = {name: (topics, at) for name, (topics, at) in ledger.state.cut_off.items()}

@@ -9,11 +9,12 @@ A "clock stamp" is the time that the store saves once a minute. The last one tel
 import dataclasses
 import json
 import zlib
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from gateway.broker.core.model.outcomes import HOUR_MS, JOIN_MS, LATE_MS, LOST, UNCERTAIN, ArrivalRange
+from gateway.broker.core.model.presence import Absence
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report.archive import PREFIX, ArchiveRow, stored_rows
 from gateway.broker.report.records import ALL, INTERRUPTIONS, RecordedStep, Records
@@ -23,21 +24,19 @@ from gateway.common.base.counters import total_drops
 from gateway.common.base.destinations import kind_of, output_name
 from gateway.common.base.store_batch import FROM_BACKUP
 from gateway.common.status import drop_reasons
-from gateway.common.status.report import CLOCK, CRASH, GATEWAY_DOWN, INPUT_OFFLINE, NO_RECORDS, RESTORE
+from gateway.common.status.report import CLOCK, CONNECTION, CRASH, GATEWAY_DOWN, INPUT_OFFLINE, NO_RECORDS, RESTORE
 from gateway.common.system.clock import KEY_WALL_MS
 
 STATE_KEY: Final = PREFIX + "state"
 INTERRUPTIONS_KEY: Final = PREFIX + "interruptions"  # the open ones, which change less often
+PRESENCE_KEY: Final = PREFIX + "presence"  # see presence_records.py
 _OF_INTERRUPTIONS: Final = (
-    "offline",
-    "cut_off",
-    "left_at_stop",
-    "connected",
+    "absences",
+    "behind",
     "lapses",
     "clock_errors",
     "rejections",
     "stopped_sources",
-    "stops",
 )
 DESTINATION_PREFIX: Final = PREFIX + "destination "
 WRITEBACK_MS: Final = 300_000  # that a power cut can lose if commits are not synced
@@ -168,25 +167,12 @@ class Rejection(NamedTuple):
     sources: list[str]
 
 
-class Stop(NamedTuple):
-    """A planned stop, and the sources that it has cut off. See stops.py."""
-
-    ended: int
-    started: int
-    same_clock: bool  # ``ended`` is by the same unsynchronised clock as ``started``
-    sources: dict[str, int]  # how many ms after the start each has sent again; 0 = it has not
-
-    def prolong(self, source: str, away_ms: int) -> None:
-        if source in self.sources:
-            self.sources[source] = max(self.sources[source], away_ms)
-
-
 @dataclass
 class State:
     """Times are in UTC ms, and destinations are given by their ids.
 
-    The fields up to ``backdated``, ``cut_off`` and ``connected`` are copies that ``LedgerWriter`` takes for each save.
-    All others change only through the methods here.
+    The fields up to ``backdated`` are copies that ``LedgerWriter`` takes for each save, and the next four belong to
+    ``PresenceRecords``. All others change only through the methods here.
     """
 
     rows: list[tuple[int, int, int]] = field(default_factory=list)  # the number, first and last time of each
@@ -199,11 +185,11 @@ class State:
     exposed: list[int] = field(default_factory=list)  # a crash can lose their messages without a trace, as at QoS 0
     # Queued messages that arrived long before their commit: the destination, and the first and last arrival time.
     backdated: list[tuple[int, int, int]] = field(default_factory=list)
-    offline: dict[str, tuple[str, int]] = field(default_factory=dict)  # nodes' open interruptions: cause and start
-    # Publishers that have lost their connection, by client id: their topics, and since when.
-    cut_off: dict[str, tuple[list[str], int]] = field(default_factory=dict)
-    left_at_stop: dict[str, tuple[list[str], int]] = field(default_factory=dict)  # likewise; they may yet return
-    connected: dict[str, list[str]] = field(default_factory=dict)  # the publishers' topics, for the start after a crash
+    absences: list[Absence] = field(default_factory=list)  # of the sources that are lost
+    behind: list[Absence] = field(default_factory=list)  # of the others that were not known until the save
+    stopped_sources: list[str] = field(default_factory=list)  # those that lose messages by the stop of this run
+    presence_since: int = 0  # the start of the first run with that record; a release without it drops this field
+    earlier_gaps: list[tuple[str, int, int]] = field(default_factory=list)  # see ``_take_over``
     lapses: list[tuple[str, str, int]] = field(default_factory=list)  # of declared sources: filter, cause and start
     resuming: list[str] = field(default_factory=list)  # the topics of the inputs that account for their own downtime
     awaited: dict[str, int] = field(default_factory=dict)  # collectors' client ids that have had no session: since when
@@ -216,31 +202,12 @@ class State:
     earlier: int = 0  # while the clock is not synchronised: the last clock stamp of earlier boots
     clock_errors: list[ClockError] = field(default_factory=list)  # of the latest gaps with the cause MISDATED
     rejections: list[Rejection] = field(default_factory=list)  # of the latest gaps with the cause REJECTED
-    stopped_sources: list[str] = field(default_factory=list)  # those that were sending at QoS 0 when this run stopped
-    stops: list[Stop] = field(default_factory=list)  # that are not in the records yet
     restored_at: int = 0  # the latest start from a restored backup
     stale_since: int = 0  # where the gap of a stale store begins, while an unset clock may hide its end
     unrescued: tuple[int, int] | None = None  # the time of a twin (see ``twin``) whose rescue has not succeeded
     elsewhere: list[tuple[int, int]] = field(default_factory=list)  # the times of twins, whose messages the log lacks
 
     # Sources and collectors that are away
-
-    def note_offline(self, source: str, cause: str, since: int) -> None:
-        """Open a node's interruption, unless it has one."""
-        self.offline.setdefault(source, (cause, since))
-
-    def end_offline(self, source: str) -> tuple[str, int] | None:
-        """Return the cause and the start of a node's interruption, if it had one."""
-        return self.offline.pop(source, None)
-
-    def forget_offline(self, is_retired: Callable[[str], bool]) -> None:
-        self.offline = {source: since for source, since in self.offline.items() if not is_retired(source)}
-
-    def await_return(self, publishers: Mapping[str, tuple[list[str], int]]) -> None:
-        self.left_at_stop |= publishers
-
-    def end_wait(self, client_id: str) -> None:
-        del self.left_at_stop[client_id]
 
     def set_lapses(self, lapses: Mapping[tuple[str, str], int]) -> None:
         self.lapses = [(source, cause, since) for (source, cause), since in lapses.items()]
@@ -274,31 +241,14 @@ class State:
 
     # Stops and starts
 
-    def note_stopped_sources(self, sources: Iterable[str]) -> None:
-        self.stopped_sources = list(sources)
-
-    def take_stopped_sources(self) -> list[str]:
-        sources, self.stopped_sources = self.stopped_sources, []
-        return sources
-
-    def note_downtime(self, ended: int, started: int, same_boot: bool, cut_off: list[str]) -> None:
-        same_clock = same_boot and self.unsynchronised is not None
-        self.downtimes.append((ended, started, same_clock))
-        if cut_off:
-            self.add_stop(ended, started, same_clock, cut_off)
+    def note_downtime(self, ended: int, started: int, same_boot: bool) -> None:
+        self.downtimes.append((ended, started, same_boot and self.unsynchronised is not None))
 
     def settle_downtimes(self, records: Records, keep: int) -> None:
         """Turn all but the last ``keep`` downtimes into records, whose ends a step no longer moves separately."""
         while len(self.downtimes) > keep:
             first, last, _ = self.downtimes.pop(0)
             add_downtime(records, first, last)
-
-    def add_stop(self, ended: int, started: int, same_clock: bool, cut_off: list[str]) -> None:
-        self.stops.append(Stop(ended, started, same_clock, dict.fromkeys(cut_off, 0)))
-
-    def take_stops(self, keep: int) -> list[Stop]:
-        """Remove all but the last ``keep`` stops."""
-        return [self.stops.pop(0) for _ in range(len(self.stops) - keep)]
 
     def begin_era(self, era: str, last_stamp: int, recorded_to: int) -> None:
         """The machine has booted, or has another database file."""
@@ -343,17 +293,12 @@ class State:
     def step(self, step: RecordedStep, offset_ms: int) -> None:
         """Move the times that the stepped clock has given. ``offset_ms`` is the clock's new offset."""
         self.lapses = [(source, cause, step.time(at)) for source, cause, at in self.lapses]
-        self.left_at_stop = {name: (topics, step.time(at)) for name, (topics, at) in self.left_at_stop.items()}
+        self.absences = [one._replace(since=step.time(one.since)) for one in self.absences]
+        self.behind = [one._replace(since=step.time(one.since)) for one in self.behind]
         # A downtime has ended by this clock, but may have begun by that of an earlier boot.
         self.downtimes = [
             (first + step.ms if same_clock else first, last + step.ms, same_clock)
             for first, last, same_clock in self.downtimes
-        ]
-        self.stops = [
-            stop._replace(
-                ended=stop.ended + step.ms if stop.same_clock else stop.ended, started=step.time(stop.started)
-            )
-            for stop in self.stops
         ]
         # The rows stay where they are, so their error changes by as much as their period moves.
         self.clock_errors = [
@@ -363,7 +308,6 @@ class State:
         self.rejections = [
             one._replace(first=step.time(one.first), last=step.time(one.last)) for one in self.rejections
         ]
-        self.offline = {source: (cause, step.time(at)) for source, (cause, at) in self.offline.items()}
         self.unsynchronised, self.offset_ms = step.first + step.ms, offset_ms
         self.began = min(self.began, self.unsynchronised)
 
@@ -407,29 +351,45 @@ def state_rows(state: State) -> dict[str, bytes]:
     return {STATE_KEY: zlib.compress(_json(values), 3), INTERRUPTIONS_KEY: zlib.compress(_json(interruptions), 3)}
 
 
-def _known(cls: type[State] | type[Destination], data: bytes) -> dict[str, Any]:
-    """Parse stored JSON, without the fields that a later release has added."""
+def _known(cls: type[State] | type[Destination], stored: dict[str, Any]) -> dict[str, Any]:
+    """Leave out the fields that another release has added."""
     names = {field.name for field in dataclasses.fields(cls)}
-    return {name: value for name, value in json.loads(data).items() if name in names}
+    return {name: value for name, value in stored.items() if name in names}
 
 
 def stored_state(rows: Mapping[str, bytes]) -> State | None:
     try:
-        interruptions = _known(State, zlib.decompress(rows[INTERRUPTIONS_KEY])) if INTERRUPTIONS_KEY in rows else {}
-        state = State(**_known(State, zlib.decompress(rows[STATE_KEY])) | interruptions)
+        interruptions = json.loads(zlib.decompress(rows[INTERRUPTIONS_KEY])) if INTERRUPTIONS_KEY in rows else {}
+        stored = json.loads(zlib.decompress(rows[STATE_KEY])) | interruptions
     except KeyError, ValueError, zlib.error:
         return None
+    state = State(**_known(State, stored))
     state.queues = [QueuedRanges(*queue) for queue in state.queues]
     state.clock_errors = [ClockError(*error) for error in state.clock_errors]
     state.rejections = [Rejection(*rejection) for rejection in state.rejections]
-    state.stops = [Stop(*stop) for stop in state.stops]
+    state.absences = [Absence(*absence) for absence in state.absences]
+    state.behind = [Absence(*absence) for absence in state.behind]
+    _take_over(state, stored)
     return state
 
 
+def _take_over(state: State, stored: dict[str, Any]) -> None:
+    """Read the open interruptions and the latest stops as 0.10.0 has stored them."""
+    state.absences += [Absence(node, None, *away) for node, away in stored.get("offline", {}).items()]
+    for absences, name in ((state.absences, "cut_off"), (state.behind, "left_at_stop")):
+        for topics, since in stored.get(name, {}).values():
+            absences += [Absence(topic, None, CONNECTION, since) for topic in topics]
+    state.absences += [
+        Absence(topic, None, cause, since) for topic, cause, since in state.lapses if cause == CONNECTION
+    ]
+    state.lapses = [(source, cause, since) for source, cause, since in state.lapses if cause != CONNECTION]
+    for ended, started, _same_clock, away_ms in stored.get("stops", []):
+        state.earlier_gaps += [(source, min(ended, started), started + ms) for source, ms in away_ms.items()]
+
+
 def stored_destinations(rows: Mapping[str, bytes]) -> dict[int, Destination]:
-    found = (
-        Destination(**_known(Destination, data)) for key, data in rows.items() if key.startswith(DESTINATION_PREFIX)
-    )
+    stored = (json.loads(data) for key, data in rows.items() if key.startswith(DESTINATION_PREFIX))
+    found = (Destination(**_known(Destination, fields)) for fields in stored)
     return {destination.id: destination for destination in sorted(found, key=lambda other: other.id)}
 
 
@@ -454,7 +414,6 @@ class Previous(NamedTuple):
     clock_lost: bool = False  # the machine has started again, and its clock may be behind
     unsynced: bool = False  # its commits were not synced, and the machine has started again since
     witness: Witness | None = None
-    written: int = 0  # UTC ms of the last write to the store's files
 
     @property
     def alive(self) -> int | None:
@@ -506,8 +465,6 @@ def _end_of_run(state: State, mark: Mark, previous: Previous, at: _Times) -> Rec
         found.add((ALL, ANY, RESTORE, UNCERTAIN), min(saved, at.now), at.end)
         if not witness.has_records_beyond(mark):
             return found
-    if previous.crashed and at.alive < previous.written <= min(at.alive + SAVE_MS, at.now):
-        ended = previous.written
     if witness.has_records_beyond(mark):
         ended, saved = max(ended, witness.alive), min(saved, witness.saved)
         first = min(at.oldest, at.now)
@@ -515,6 +472,8 @@ def _end_of_run(state: State, mark: Mark, previous: Previous, at: _Times) -> Rec
         found.add((ALL, ANY, NO_RECORDS, UNCERTAIN), first, last)
         found.update(witness.unsaved_records())
     add_downtime(found, ended, at.now)
+    for source in state.stopped_sources:  # if the clock has gone back meanwhile, only the end is known
+        found.add((ALL, source, GATEWAY_DOWN, UNCERTAIN), min(ended, at.now), at.now)
     if not previous.crashed:
         return found
     for id in state.exposed:  # it may have run on, without being able to write anything
@@ -550,6 +509,8 @@ def since_last_run(
     if state is None:
         unknown(NO_RECORDS, 0, witnessed)
         return found
+    for source, first, last in state.earlier_gaps:
+        found.add((ALL, source, GATEWAY_DOWN, UNCERTAIN), first, last)
     recorded = previous.meta.get(KEY_RECORDED)
     saved = recorded if isinstance(recorded, int) and previous.unrecorded else alive
     saved -= int(previous.meta.get(KEY_UNSAVED_MS, 0))

@@ -5,7 +5,7 @@ destination's verdict is the worst that its gaps and its backlog give.
 """
 
 import gc
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from functools import cache
 from typing import Final, NamedTuple, final
 
@@ -136,7 +136,6 @@ class _Period(NamedTuple):
     gaps: list[Gap]
     interruptions: list[Gap]  # outside the pauses
     planned: set[Gap]  # the interruptions in the pauses
-    lasting: set[Gap]  # the interruptions of both kinds that have not ended
     has_exact_totals: bool
     lacks_destination: bool  # a source has none at present
 
@@ -246,7 +245,7 @@ class _Summary:
             has_receiver = any(row["kind"] != SERVICE for row in judged)  # a service only passes data on
             if not has_receiver or period.lacks_destination:
                 verdicts.append(UNKNOWN)
-        if query.strict and interruptions:
+        if query.strict and any(self.records.divided_by_buffer(gap)[1] for gap in interruptions):
             verdicts.append(INCOMPLETE)
 
         recorded_from = min(self.records.mark.first, self._now)
@@ -262,10 +261,7 @@ class _Summary:
             "destinations": sorted(rows, key=lambda row: row["name"]),
             "gaps": [self._gap_row(gap, gap in counted) for gap in _by_start(gaps)],
             "filled": self._filled_rows(selected),
-            "interruptions": [
-                self._interruption_row(gap, gap in period.lasting, gap in period.planned)
-                for gap in _by_start([*interruptions, *period.planned])
-            ],
+            "interruptions": list(self._interruption_rows(interruptions, period.planned)),
             "possible_doubles": self.records.possible_doubles(),
         }
 
@@ -282,7 +278,6 @@ class _Summary:
             gaps=gaps,
             interruptions=interruptions,
             planned={gap for gap in (*planned, *planned_now) if gap.id == INTERRUPTIONS},
-            lasting={gap for gap in (*ongoing, *planned_now) if gap.last >= self._now},
             has_exact_totals=not any(gap.id == INTERRUPTIONS and gap.cause == CRASH for gap in recorded),
             lacks_destination=any(gap.cause == NO_DESTINATION for gap in ongoing),
         )
@@ -429,24 +424,37 @@ class _Summary:
                 rows.append(row)
         return rows
 
-    def _interruption_row(self, gap: Gap, ongoing: bool, is_planned: bool) -> InterruptionRow:
+    def _interruption_rows(self, interruptions: list[Gap], planned: set[Gap]) -> Iterator[InterruptionRow]:
+        """Yield a row for each part of an interruption that a buffer has filled, and for each other part."""
+        for interruption in _by_start([*interruptions, *planned]):
+            filled, unfilled = self.records.divided_by_buffer(interruption)
+            for part in _by_start(filled + unfilled):
+                yield self._interruption_row(part, part in filled, interruption in planned)
+
+    def _interruption_row(self, gap: Gap, is_filled: bool, is_planned: bool) -> InterruptionRow:
         down = gap.cause == GATEWAY_DOWN and not self._running and gap.last >= self._now
         row: InterruptionRow = {
             "source": shown_source(gap.source),
             "from": max(gap.first - PADDING_MS, 0),
             "to": gap.last + PADDING_MS,
             "cause": gap.cause,
-            "ongoing": ongoing or down,
+            "ongoing": self.records.is_lasting(gap) or down,
         }
         if is_planned:
             row["planned"] = True
+        if gap.device is not None:
+            row["device"] = gap.device
+        if is_filled:
+            row["filled"] = True
+        if not row["ongoing"] and self.records.is_restated(gap):
+            row["confirmed"] = True
         if measured := self._measured_rows(gap):
             row["measured"] = measured
         return row
 
 
 def _by_start(gaps: list[Gap]) -> list[Gap]:
-    return sorted(gaps, key=lambda gap: (gap.first, gap))
+    return sorted(gaps, key=lambda gap: (gap.first, gap[:-1], gap.device or ""))
 
 
 def _life(destination: Destination) -> Lifetime:

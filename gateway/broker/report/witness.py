@@ -19,7 +19,6 @@ from zlib import crc32
 from gateway.broker.report.archive import PREFIX
 from gateway.broker.report.records import DETAILS, RecordedStep, Records
 from gateway.broker.store.admin import stale
-from gateway.broker.store.db.connection import DATABASE, JOURNAL, beside
 from gateway.common.util.files import copy_owner, sync_folder
 lazy from gateway.broker.features.outcome_port import OutcomePort
 
@@ -80,15 +79,6 @@ def _read_file(data_dir: Path) -> Witness | None:
         return None
     except OSError, ValueError, TypeError:
         return Witness()
-
-
-def last_written(data_dir: Path) -> int:
-    """Return the UTC ms of the last commit, or 0. Call before the store is opened."""
-    times = [0]
-    for ending in (JOURNAL, "-wal"):
-        with suppress(OSError):
-            times.append(beside(data_dir / DATABASE, ending).stat().st_mtime_ns // 1_000_000)
-    return max(times)
 
 
 def write_witness(data_dir: Path, witness: Witness) -> None:

@@ -46,6 +46,7 @@ ENGINE: Final = "engine"
 GATEWAY_DOWN: Final = "gateway_down"
 CONNECTION: Final = "connection"
 OFFLINE: Final = "offline"
+UNREADABLE: Final = "unreadable"
 SILENCE: Final = "silence"
 PAUSED: Final = "paused"
 NO_DESTINATION: Final = "no_destination"
@@ -78,7 +79,8 @@ _DESCRIPTIONS: Final = {
     ENGINE: "the engine has lost unread messages, or was given up while messages waited",
     GATEWAY_DOWN: "the gateway was not running",
     CONNECTION: "the source's connection was lost",
-    OFFLINE: "the node went offline",
+    OFFLINE: "the source went offline",
+    UNREADABLE: "the source's messages could not be read as values",
     SILENCE: "the source sent nothing for longer than it may",
     PAUSED: "a planned pause",
     NO_DESTINATION: "no destination collected the source",

@@ -54,7 +54,8 @@ class SourceFacts(TypedDict):
     nodes: dict[str, bool]  # whether each Sparkplug node is online
     alarms: list[AlarmRow]  # the problems of the health
     inputs: dict[str, str]  # the state of each input's connection
-    cut_off: list[str]  # the ids of the publishers that have lost their connection, and not returned
+    lost: list[str]  # the topics and nodes that are interrupted, or have such a device
+    heard: list[str]  # likewise, those that are not
 
 
 class PauseRow(TypedDict):

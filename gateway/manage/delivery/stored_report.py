@@ -7,7 +7,7 @@ from gateway.broker.report.archive import PREFIX
 from gateway.broker.report.query import NO_END, Declared, Query, StoredReport
 from gateway.broker.report.state import Previous, QueuedRanges
 from gateway.broker.report.summary import summarize
-from gateway.broker.report.witness import last_written, read_witness
+from gateway.broker.report.witness import read_witness
 from gateway.broker.store.db.connection import DATABASE, StoreError
 from gateway.common.base.acl import covers
 from gateway.common.base.store_batch import Snapshot
@@ -107,16 +107,13 @@ def read_stored(gateway: Gateway) -> StoredReport:
     try:
         live = gateway.ask(commands.completeness)
     except NoBrokerError as no_broker:
-        written = last_written(gateway.data_dir)
         try:
             found = read_while_stopped(gateway, PREFIX)
         except StoreError as error:
             if not (gateway.data_dir / DATABASE).exists():
                 raise no_broker from None
             raise RefusedError(str(error)) from error
-        previous = Previous(
-            found.meta, found.counters, bool(found.damage), witness=read_witness(gateway.data_dir), written=written
-        )
+        previous = Previous(found.meta, found.counters, bool(found.damage), witness=read_witness(gateway.data_dir))
         return StoredReport(dict(found.bridge), read_clocks().wall_ms, None, previous)
     if live is None:
         raise RefusedError("the report is not recorded: forebay status shows why")

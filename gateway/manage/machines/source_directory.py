@@ -9,7 +9,7 @@ from itertools import chain, islice
 from typing import Final, NamedTuple, final
 
 from gateway.broker.machines.identity import Machine, machines_in
-from gateway.broker.machines.known_sources import KnownClient, KnownSource, is_not_added, machine_in, stored_sources
+from gateway.broker.machines.known_sources import KnownSource, is_not_added, machine_in, stored_sources
 from gateway.broker.machines.owners import owners_of
 from gateway.broker.machines.records import Records, group_of
 from gateway.broker.machines.sources import node_of
@@ -47,7 +47,7 @@ from gateway.common.status.sources import (
     SourceSummary,
     title_of,
 )
-from gateway.common.util.filter_index import FilterIndex
+from gateway.common.util.filter_index import FilterIndex, index_of
 from gateway.manage.machines.former_names import by_former_name
 from gateway.manage.wording.subjects import client_names, subjects_of
 
@@ -69,7 +69,8 @@ NO_FACTS: Final[SourceFacts] = {
     "nodes": {},
     "alarms": [],
     "inputs": {},
-    "cut_off": [],
+    "lost": [],
+    "heard": [],
 }
 
 
@@ -179,9 +180,8 @@ class _Directory:
         self._others: dict[str, SourceSummary] = {}  # the nodes and groups of topics, by filter
         self._replaced_nodes: set[str] = set()  # by filter
         self._by_client: dict[tuple[str, str], SourceSummary] = {}  # the machines, by login and client id
-        self._latest_clients: dict[str, KnownClient] = {}  # the one heard last, by the name of its source
         self._of_lines = set(facts["of_lines"])
-        self._cut_off = set(facts["cut_off"])
+        self._lost, self._heard = index_of(facts["lost"]), index_of(facts["heard"])
         self._declared = settings.machines
         self._records = Records(self._declared, self._known, [*accounts.devices, *accounts.without_role])
         self._add_devices()
@@ -283,8 +283,6 @@ class _Directory:
                 self._by_login[key]["own_clients"] = own
             for machine in machines:
                 has_problem = any(topic.is_lost for topic in machine.topics.values())
-                if machine.client is not None and machine.is_login and key in self._by_login:
-                    self._note_client(self._by_login[key], machine.client)
                 if machine_in(key):
                     if has_problem:
                         self._other(machine_in(key))
@@ -292,21 +290,14 @@ class _Directory:
                     if has_problem or now - machine.client.heard < LISTED_MS:
                         source = self._listed_as(machine)
                         further.append(source)
-                        self._note_client(source, machine.client)
                         for client_id in (machine.client.client_id, machine.client.name):
                             self._by_client[machine.client.login, client_id] = source
             if further and (record := self._records.of_login(key)) and record.is_only_a_login:
                 self._by_login[key]["machines"] = sorted({source["name"] for source in further})
 
-    def _note_client(self, source: SourceSummary, client: KnownClient) -> None:
-        latest = self._latest_clients.get(source["name"])
-        if latest is None or client.heard > latest.heard:
-            self._latest_clients[source["name"]] = client
-
-    def _has_lost_its_connection(self, source: SourceSummary) -> bool:
-        """A client that has disconnected properly may only be waiting for its next message."""
-        latest = self._latest_clients.get(source["name"])
-        return latest is not None and latest.client_id in self._cut_off and not _is_connected(source)
+    def _is_interrupted(self, source: SourceSummary) -> bool:
+        topics = source["topics"]
+        return any(map(self._lost.overlaps, topics)) and not any(map(self._heard.overlaps, topics))
 
     def _listed_as(self, machine: Machine) -> SourceSummary:
         """A client that is a declared source gives it all its topics."""
@@ -449,9 +440,7 @@ class _Directory:
             if not any(nodes) and self._replaced_nodes.issuperset(source["topics"]):
                 return REPLACED
             return ONLINE if any(nodes) else OFFLINE
-        if self._has_lost_its_connection(source):
-            return NOT_CONNECTED
-        if (source["last_seen"] or 0) >= active_since:
+        if (source["last_seen"] or 0) >= active_since and not self._is_interrupted(source):
             return SENDING
         if _is_connected(source):
             return "connected"

@@ -7,9 +7,11 @@ join by time and tie finds them together.
 from typing import Final, final
 from zlib import crc32
 
+from gateway.common.base.line_protocol import BOOLEAN, NUMBER
 from gateway.values.model import Value
 
 SEPARATOR: Final = b"\xff"  # between the values of a reading; UTF-8 never has this byte
+_NO_TEXTS: Final = (f"{NUMBER}=".encode(), f"{BOOLEAN}=".encode())  # how the content of such a value begins
 
 
 @final
@@ -19,9 +21,10 @@ class SeriesSet:
     ``source`` names the device: its topic, or the same text for all topics of a Sparkplug node or device.
     """
 
-    def __init__(self, source: str, names: list[str]) -> None:
+    def __init__(self, source: str, names: list[str], devices: list[str]) -> None:
         self.source = source
         self.names = names
+        self.devices = devices  # the prefixes of the names, each once; "" for those without
         self.digest: int = crc32("\n".join(names).encode())
 
 
@@ -40,6 +43,13 @@ class TimedReading:
 
     def fingerprint(self) -> int:
         return crc32(self.content, self.series.digest)
+
+    def repeats(self, before: TimedReading) -> bool:
+        """Tell whether nothing has changed, or at least a number or boolean has not. A text may only name a device."""
+        if self.series.digest != before.series.digest:
+            return False
+        pairs = zip(self.content.split(SEPARATOR), before.content.split(SEPARATOR), strict=False)
+        return self.content == before.content or any(own == other and own.startswith(_NO_TEXTS) for own, other in pairs)
 
     def checksums(self) -> list[int]:
         """Return the ``Value.content_checksum`` of each series."""
@@ -104,7 +114,8 @@ def _are_one_reading(values: list[Value]) -> bool:
 
 
 def _reading_of(source: str, time: int, values: list[Value]) -> TimedReading:
-    series = SeriesSet(source, [value.series for value in values])
+    devices = list(dict.fromkeys([value.prefix for value in values]))
+    series = SeriesSet(source, [value.series for value in values], devices)
     content = SEPARATOR.join([value.content() for value in values])
     reading = TimedReading(series, time, content, any(value.from_device for value in values))
     reading.is_historical = values[0].historical

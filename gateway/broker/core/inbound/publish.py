@@ -15,9 +15,11 @@ from gateway.broker.core.inbound import floods, foreign, repeats, sparkplug_inge
 from gateway.broker.core.inbound.admission import admit, admit_qos0
 from gateway.broker.core.inbound.delivery import deliver_acknowledged, deliver_qos0, forward_qos0, message_of
 from gateway.broker.core.inbound.publisher_acks import acknowledge, count_received, remember_qos2
+from gateway.broker.core.log import hearing
 from gateway.broker.core.log.outcomes import arrived
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.client_history import names_per_client
+from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import Connection, Route, Session
 from gateway.broker.core.routing import fanout, history_intake, senders
 from gateway.broker.core.routing.authorize import is_bridge_state
@@ -47,6 +49,7 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
     if is_plain and not route.needs_slow_path:  # the fast path
         count_received(core, packet)
         arrived(core, route, now, at_qos0=True)
+        hearing.of_unread_message(core, connection, route, now)
         count_for_publisher(core, connection, session, route, packet, now)
         forward_qos0(core, connection, session, route, packet, None, now)
         if session.is_added_source:
@@ -66,10 +69,8 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         is_repeat = repeats.take_if_repeat(core, connection, session, route, packet, message, now)
         if not (is_repeat and packet.retain):  # that would seem to outdate the retained message
             arrived(core, route, now, at_qos0=packet.qos == 0)
-        if route.reading_options is not None and route.source is None and not is_repeat:
-            may_be_repeat = repeats.may_be_repeat(core, connection, packet, now)
-            message.was_cut_off = packet.dup and not may_be_repeat
-            core.converter.decide(connection, route, message, may_be_repeat, now)
+        if route.source is None and not is_repeat:
+            _read_plain(core, connection, route, packet, message, now)
         if route.needs_slow_path and sparkplug_ingest.ingest(core, connection, session, route, packet, message, now):
             pass  # the ingest has delivered and acknowledged it
         elif packet.qos:
@@ -85,6 +86,15 @@ def on_publish(core: Core, connection: Connection, session: Session, packet: Pub
         connection.qos0_commit = core.open_commit.number
     elif packet.qos == 2:
         remember_qos2(core, session, route, packet, now)
+
+
+def _read_plain(core: Core, connection: Connection, route: Route, packet: Publish, message: Message, now: i64) -> None:
+    if route.reading_options is None:
+        hearing.of_unread_message(core, connection, route, now)
+        return
+    may_be_repeat = repeats.may_be_repeat(core, connection, packet, now)
+    message.was_cut_off = packet.dup and not may_be_repeat
+    core.converter.decide(connection, route, message, may_be_repeat, now)
 
 
 def _takes_apart(core: Core, connection: Connection, session: Session, route: Route, packet: Publish, now: i64) -> bool:

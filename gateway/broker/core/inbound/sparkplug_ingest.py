@@ -15,6 +15,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.inbound.delivery import deliver_acknowledged, forward_qos0, forwards_frame, retain_qos0
 from gateway.broker.core.inbound.publisher_acks import acknowledge
+from gateway.broker.core.log import hearing
 from gateway.broker.core.log.deferred_write import commit_all
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import BUFFERED, PROMPT
@@ -61,7 +62,8 @@ def ingest(
     else:
         classification = forwarded.classify(packet.dup, now)
     _follow_takeover(core, route, source, was_mapped)
-    _note_history(core, route, source, classification, packet.dup, now)
+    _note_history(core, source, classification, packet.dup, now)
+    hearing.of_node(core, connection, route, source, classification == LIVE, now)
     if classification == LATE:
         route = with_origin(core, route)
     is_data = source.kind == NDATA or source.kind == DDATA
@@ -108,12 +110,9 @@ def _keep_if_birth(core: Core, source: NodeTopic, payload: bytes, classification
         store_late_birth(core, source, payload, offset, now)
 
 
-def _note_history(core: Core, route: Route, source: NodeTopic, classification: i64, dup: bool, now: i64) -> None:
-    """Tell the report and the node's observer that a node sends data from its own buffer."""
+def _note_history(core: Core, source: NodeTopic, classification: i64, dup: bool, now: i64) -> None:
+    """Tell the node's observer that a node sends data from its own buffer."""
     if (source.kind == NDATA or source.kind == DDATA) and _is_from_buffer(core, source, classification, dup, now):
-        # A library's queue at QoS 0 lacks what was sent before the node noticed that its connection had ended.
-        if core.nodes.scan.historical or not route.tally.at_qos0:
-            route.tally.has_history = True
         source.node.count_backlog_message()
 
 

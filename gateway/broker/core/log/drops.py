@@ -10,7 +10,7 @@ gap. The time NOW stands for the period since the report last collected its note
 
 from mypy_extensions import i64
 
-from gateway.broker.core.log import interruptions, outcomes
+from gateway.broker.core.log import hearing, outcomes
 from gateway.broker.core.log.outcomes import arrival_of, note_crash_risk
 from gateway.broker.core.model.backlog import PRIORITY_SID_STEP, Backlog
 from gateway.broker.core.model.broker_state import Core
@@ -98,7 +98,7 @@ def reject_incoming(core: Core, connection: Connection, client_id: str, topic: s
     notes = core.outcomes
     if not notes.on:
         return
-    topics = [topic] if topic else interruptions.sources_of(core, connection) or [unknown_topic_of(client_id)]
+    topics = [topic] if topic else hearing.sources_of(core, connection) or [unknown_topic_of(client_id)]
     for name in topics:
         notes.add_loss(0, REJECTED, UNCERTAIN, name.encode(), NOW, NOW, 1)
     if len(notes.rejected) < REJECTIONS_MAX:

@@ -32,6 +32,7 @@ from gateway.broker.core.model.message_log import MessageLog
 from gateway.broker.core.model.node_lives import Lives
 from gateway.broker.core.model.outcomes import Outcomes
 from gateway.broker.core.model.policy import Policy
+from gateway.broker.core.model.presence import Presences
 from gateway.broker.core.model.probe_capture import Watch
 from gateway.broker.core.model.publishers import Publishers
 from gateway.broker.core.model.quota import Quota, row_cost
@@ -346,6 +347,7 @@ class Core:
         self.alarms: list[str] = []
         self.log = MessageLog()
         self.arrivals = ArrivalClock()
+        self.presences = Presences()
         self.next_sid: int = 1
         self.first_new_sid: int = 1  # the sessions below it were restored at the start
         self.next_token: int = 1

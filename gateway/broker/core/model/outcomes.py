@@ -26,7 +26,6 @@ SOURCES_MAX: Final = 4000  # pairs of destination and topic between two saves, a
 TOPIC_BYTES_MAX: Final = 1024  # longer topics are truncated
 ABSENCES_MAX: Final = 256  # between two collections; then they are handed to their sessions early
 MISSED_TOPICS_MAX: Final = 10_000  # likewise, in all absences
-CUT_OFF_MAX: Final = 1000
 REJECTIONS_MAX: Final = 100  # between two collections; further gaps lack their sender
 CLEANED_MAX: Final = 100
 AT_RISK_MAX: Final = 200  # if a crash can lose messages of more destinations, it counts for all
@@ -184,10 +183,6 @@ class Outcomes:
         self.at_risk_targets: object = None  # the last list of targets that was added to those
         self.backdated: dict[int, tuple[int, int]] = {}  # by sid: start and end of the backdated arrival times
         self.read_to: dict[int, int] = {}  # the offset up to which a stream's service has handled its messages
-        self.cut_off: dict[str, tuple[list[str], int]] = {}  # by client id: a publisher's topics, and since when
-        self.left_at_stop: dict[str, tuple[list[str], int]] = {}  # likewise, of those that this stop disconnects
-        # Like ``cut_off``, with the time at which the publisher returned.
-        self.returned: list[tuple[list[str], int, int]] = []
         self.rejected: list[Rejected] = []
         self.absences: dict[tuple[int, ...], Absence] = {}  # by the sids of their sessions
         self._missed_topics: int = 0  # in all absences

@@ -21,6 +21,7 @@ from gateway.broker.core.model.connection import BaseConnection
 from gateway.broker.core.model.inflight import Awaiting, Inflight, PacketIds
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.policy import UNASSIGNED
+from gateway.broker.core.model.presence import Carrier, Presence
 from gateway.broker.core.model.publishers import TopicCounts
 from gateway.broker.core.model.recent_publishes import Publishing
 from gateway.broker.core.model.record_format import TargetSet
@@ -101,6 +102,7 @@ class Route:
         self.needs_slow_path: bool = False  # excluded from the QoS 0 fast path
         self.renamed: bool = False  # the frame has another topic
         self.tally: SourceTally = UNRESOLVED  # counts the messages of the topic's source
+        self.presence: Presence | None = None  # of that source, from its first message
         self._topic_checksum: int = 0
 
     def topic_checksum(self) -> int:
@@ -260,9 +262,7 @@ class Connection(BaseConnection):
         self.policy = UNASSIGNED  # the session's; an outbound connection has it from the start
         self.client_record: ClientHistory | None = None  # set at admission
         self.routes: dict[bytes, Route] = {}
-        # The sources beyond those routes; see log/interruptions.py.
-        self.uncached_sources: list[str] = []  # that it has published for
-        self.inherited_sources: list[str] = []  # of the client's lost connection
+        self.carrier: Carrier | None = None  # from its first message of a source
         self.publishing: Publishing | None = None  # from its first message of QoS 1 or 2
         self.has_ignored_publish: bool = False  # during a stop; later ones must not overtake it
         self.is_encrypted: bool = False

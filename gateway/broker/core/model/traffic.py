@@ -43,7 +43,6 @@ class SourceTally:
         self.began: i64 = 0  # the time of its very first message
         self.longest_pause: i64 = 0  # also between runs
         self.at_qos0: bool = False  # its last message
-        self.has_history: bool = False  # a node has sent data from its own buffer
 
 
 def _unresolved() -> SourceTally:

@@ -10,7 +10,6 @@ Sparkplug ingest are asked here, once per route, so that they cost nothing per m
 
 from typing import Final
 
-from gateway.broker.core.log import interruptions
 from gateway.broker.core.log.group_commit import pack_targets, sid_of
 from gateway.broker.core.log.priority_queues import backlog_for
 from gateway.broker.core.model.broker_state import Core
@@ -63,8 +62,6 @@ def resolve(core: Core, connection: Connection, topic: bytes) -> Route:
         own = core.routes.by_topic.get(topic) is not route
         charge(core, ENTRY_BYTES + len(topic) + (2 * ROUTE_BYTES if own else 0))
         connection.routes[topic] = route
-    else:
-        interruptions.note_uncached(connection, route)
     return route
 
 
@@ -79,7 +76,6 @@ def charge(core: Core, size: int) -> None:
         cache.bytes = 0
         cache.by_topic = {}
         cache.by_match = {}
-        interruptions.keep_cached_sources(core)
         for connection in core.connections:
             connection.routes.clear()
     cache.bytes += size

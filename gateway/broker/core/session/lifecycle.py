@@ -17,7 +17,7 @@ from mypy_extensions import i64
 
 from gateway.broker.core.inbound import backpressure, repeats
 from gateway.broker.core.inbound.delayed import OFFERS_DELAYED
-from gateway.broker.core.log import drops, history_scope, interruptions, outcomes, quota_shares
+from gateway.broker.core.log import drops, hearing, history_scope, outcomes, quota_shares
 from gateway.broker.core.log.deferred_write import commit_for_session
 from gateway.broker.core.log.durable_queue import end_backlog, unload
 from gateway.broker.core.log.priority_queues import enable_priorities, has_queued_qos0, in_memory, priority_sids
@@ -491,7 +491,6 @@ def send_connack(core: Core, connection: Connection, data: bytes, now: i64) -> N
     if connection.closed or connection.closing or session is None or session.connection is not connection:
         return
     core.counters.connections += 1
-    interruptions.reconnected(core, connection, session.client_id, now)
     if core.limits.log_connections:
         note = " (not verified)" if session.user and session.auth_method == UNVERIFIED else ""
         core.log_lines.append(f"connected {describe(connection.peer, session.client_id, session.user)}{note}")
@@ -562,6 +561,7 @@ def detach(
     """Detach the session from its connection. A ``clean`` end discards the will; ``why`` is for the log."""
     backpressure.connection_ended(core, connection, session, now)
     repeats.connection_ended(core, connection, session, clean)
+    hearing.disconnected(core, connection, clean)
     connection.session = None
     if core.flush is not None:
         core.flush.forget(connection)
@@ -577,7 +577,6 @@ def detach(
         # The gateway writes line protocol itself, so no message can be the cause: the collector's database is down.
         if oldest is not None and oldest.uses_window_slot and connection.stamping.stamp.place != LINE_VALUES:
             connection.client_record.left_unacknowledged(oldest.message.offset)
-    interruptions.disconnected(core, connection, session, clean)
     if connection.nodes:
         nodes_left(core, connection, clean, now)
     session.policy.on_disconnected(connection, now)

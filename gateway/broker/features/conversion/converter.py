@@ -20,6 +20,7 @@ from gateway.broker.features.conversion import (
     clock_wait,
     continuity,
     from_gateways,
+    heard_readings,
     hints,
     node_clocks,
     plain_values,
@@ -79,7 +80,9 @@ class ValueConverter(Converter):
         if route.is_prefixed_sparkplug and (connection is None or not connection.stamping.is_from_gateway):
             prefixed.name_metrics(self._core, connection, route.name, b"", message)
         begun = hints.decide_hints(self._core, connection, login, route, message, dup, is_will, now)
-        ties.decide_ties(self._core, connection, route, message, dup, now, begun)
+        readings = ties.decide_ties(self._core, connection, route, message, dup, now, begun)
+        if connection is not None:
+            heard_readings.hear(self._core, connection, route, readings, dup, now)
 
     def take_from_gateway(
         self, connection: Connection, route: Route, sent_props: bytes, message: Message, now: i64

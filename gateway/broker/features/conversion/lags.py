@@ -1,7 +1,7 @@
 """Which topics send values that are dated long before their arrival, until the report takes these notes.
 
 A *lag* is how long that is, as in a backfill. Lags are rounded up to a power of two, and only the first arrival of each
-in an hour is noted, so that a topic needs few notes. A lag of 0 is noted only where it follows a greater one.
+in an hour is noted, so that a topic needs few notes.
 """
 
 from typing import Final, NamedTuple, final
@@ -14,7 +14,6 @@ from gateway.broker.core.model.traffic import wider
 SMALLEST_LAG_MS: Final = 1 << 12  # 4 s; less is the usual delay of a scan cycle, or of times in whole seconds
 LARGEST_LAG_MS: Final = 1 << 35  # about as long as the records are kept
 NOTES_MAX: Final = 2000  # in an hour; as many again have a prefix, and the rest stand for any topic
-LAGGING_MAX: Final = 10_000
 ANY_TOPIC: Final = "#"
 
 
@@ -37,19 +36,11 @@ class Lags:
         self._new: list[Lag] = []
         self._known: set[tuple[str, int, int]] = set()
         self._known_since: i64 = 0  # monotonic ms
-        self._lagging: set[str] = set()  # the topics whose last message had a lag
 
     def note(self, topic: str, lag_ms: i64, arrived: i64, now: i64) -> None:
-        if lag_ms > SMALLEST_LAG_MS:
-            if len(self._lagging) >= LAGGING_MAX:
-                self._lagging = set()
-            self._lagging.add(topic)
-            self._add(topic, _rounded_up(int(lag_ms)), arrived, now)
-        elif self._lagging and topic in self._lagging:
-            self._lagging.remove(topic)
-            self._add(topic, 0, arrived, now)
-
-    def _add(self, topic: str, ms: int, arrived: i64, now: i64) -> None:
+        if lag_ms <= SMALLEST_LAG_MS:
+            return
+        ms = _rounded_up(int(lag_ms))
         if now - self._known_since >= HOUR_MS:
             self._known, self._known_since = set(), now
         hour: int = arrived // HOUR_MS

@@ -59,4 +59,4 @@ class TiedSeries:
         own = reading.series.names
         stored = [known[name] for name in own]
         has_both_fields = len(set(stored)) < len(stored)  # one of them then keeps its own name
-        reading.series = SeriesSet(tie_source(tags.topic), own if has_both_fields else stored)
+        reading.series = SeriesSet(tie_source(tags.topic), own if has_both_fields else stored, reading.series.devices)

@@ -16,7 +16,6 @@ from typing import Final
 from mypy_extensions import i64
 
 from gateway.broker.core.inbound.delayed import OFFERS_DELAYED
-from gateway.broker.core.log import interruptions
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.connection import APPLICATION
 from gateway.broker.core.model.session import Connection, Session
@@ -293,7 +292,6 @@ def attach(
     session.attach(connection)
     stored_state.connecting(core, session, connection.version)
     connection.set_stamping(uplink.stamp, uplink.trusts_time)
-    interruptions.reconnected(core, connection, session.client_id, now)
     if remote.progress.isolating:
         connection.window = 0
     remote.accepted_before = remote.progress.accepted

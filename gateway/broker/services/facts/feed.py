@@ -3,10 +3,9 @@
 import base64
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, final
+from typing import Final, cast, final
 
 from gateway.broker.features.resend_port import ResendPort
-from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.ledger_writer import KEEP_MS
 from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.recorder import Recorder
@@ -17,7 +16,7 @@ from gateway.broker.services.facts import gaps, waiting
 from gateway.broker.services.facts.uncollected import uncollected_in
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, Sweep
-from gateway.common.status.report import Report
+from gateway.common.status.report import InterruptionRow, Report
 from gateway.common.util.threads import in_thread
 
 PERIOD_MS: Final = KEEP_MS - 86_400_000  # a longer one would have a gap for the records that have expired
@@ -26,11 +25,11 @@ REPORT_SHARE: Final = 0.02  # of the time, at most, for building it
 MACHINES_AGE_MS: Final = 3_600_000  # after which all are told again, since a retention may delete them
 
 
-def _fingerprint(ledger: Ledger, destination: Destination) -> int:
+def _fingerprint(recorder: Recorder, destination: Destination) -> int:
     """Return a number that changes with the gaps and interruptions, but not with each delivered message."""
-    state, archive = ledger.state, ledger.archive
+    ledger, archive = recorder.ledger, recorder.ledger.archive
     recorded = ([row.number for row in archive.rows], archive.recent.intervals, ledger.pending.intervals)
-    lasting = (state.lapses, state.offline, ledger.port.state.cut_off, state.stops, destination.missing)
+    lasting = (ledger.state.lapses, recorder.presences.absences(), destination.missing)
     return hash(repr((recorded, lasting, destination.taken, ledger.closures.rows())))
 
 
@@ -53,6 +52,7 @@ class Feed:
     ) -> None:
         self._context, self._writer, self._settings, self._machines = context, writer, settings, machines
         self._told_machines: dict[str, Machine] = {}
+        self._recorded_gaps: set[Gap] = set()
         self._told_gaps: set[Gap] | None = None
         self._fingerprint: tuple[int, int] | None = None  # of the records and the machines behind the told gaps
         self._until = self._as_of = self._records_from = 0  # as last told
@@ -80,13 +80,17 @@ class Feed:
         recorder.collect()
         utc = max(self._context.utc(), 1)
         self._as_of = utc + 1 if utc == self._as_of else utc  # a sweep tells two answers apart by it
-        fingerprint, now = (_fingerprint(recorder.ledger, destination), id(machines)), self._context.turn.now()
-        if fingerprint != self._fingerprint or now >= self._report_due:
-            if now >= self._report_allowed:
-                facts += await self._changed_gaps(recorder, destination, query)
+        fingerprint, now = (_fingerprint(recorder, destination), id(machines)), self._context.turn.now()
+        awaited = waiting.awaited_sources(recorder, until)  # as of the same moment as the records
+        is_outdated = fingerprint != self._fingerprint or now >= self._report_due
+        if is_outdated and now < self._report_allowed:
+            until = min(until, self._until)
+        else:
+            if is_outdated:
+                await self._read_gaps(recorder, destination, query)
                 self._fingerprint = fingerprint
-            else:
-                until = min(until, self._until)
+            told, self._told_gaps = self._told_gaps, self._recorded_gaps | self._gaps_of(recorder, awaited)
+            facts += gaps.changes(told, self._told_gaps, self.told_gaps()[1])
         self._until = until if lost_since is None else min(until, max(lost_since - 1, 0))
         settings = self._settings()
         writers = {self._writer, *(row.client_id for row in settings.output)}
@@ -121,7 +125,15 @@ class Feed:
             working_hours=tuple((row.topic, row.source.hours) for row in inputs if row.source.hours is not None),
         )
 
-    async def _changed_gaps(self, recorder: Recorder, destination: Destination, query: Query) -> list[Gap | Sweep]:
+    def _gaps_of(self, recorder: Recorder, interruptions: list[InterruptionRow]) -> set[Gap]:
+        if not interruptions:
+            return set()
+        return self._gaps_in(recorder, cast(Report, {"gaps": [], "interruptions": interruptions}))
+
+    def _gaps_in(self, recorder: Recorder, report: Report) -> set[Gap]:
+        return gaps.gaps_in(report, self._writer, self._context.machine_records(), self._settings())
+
+    async def _read_gaps(self, recorder: Recorder, destination: Destination, query: Query) -> None:
         live = recorder.snapshot()
         stored = StoredReport({key: base64.b64decode(data) for key, data in live["rows"]}, live["now"], [])
         report, spent_ms = await in_thread(lambda: _timed_report(stored, query))
@@ -129,6 +141,4 @@ class Feed:
         self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
         records = self._context.machine_records()
         report["interruptions"] += uncollected_in(destination.taken, records, self._settings(), self._context.utc())
-        found = gaps.gaps_in(report, self._writer, records, self._settings())
-        told, self._told_gaps, self._records_from = self._told_gaps, found, report["from"]
-        return gaps.changes(told, found, Sweep(self._writer, self._as_of, report["from"], report["from"]))
+        self._recorded_gaps, self._records_from = self._gaps_in(recorder, report), report["from"]

@@ -1,21 +1,35 @@
-"""Find the time before which a destination waits for no message."""
+"""Find the time before which a destination waits for no message, and the sources for which it waits longer."""
 
 from typing import Final
 
 from gateway.broker.core.model.outcomes import LATE_MS
+from gateway.broker.core.model.presence import PROMPT_MS
 from gateway.broker.features.queue_ages import LIVE_MS, OUTPUT_LIVE_MS
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.report.attribution import Attribution, reads_any
-from gateway.broker.report.period_records import PADDING_MS
+from gateway.broker.report.period_records import PADDING_MS, shown_source
 from gateway.broker.report.query import Query
 from gateway.broker.report.queues import QueueReader
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.report.state import Destination
 from gateway.common.base.destinations import SERVICE
+from gateway.common.status.report import InterruptionRow
 
+AWAITED: Final = "awaited"
 IN_TRANSIT_MS: Final = (
     LIVE_MS + OUTPUT_LIVE_MS
 )  # for which live traffic may be in a service's queue and then in its own
+
+
+def awaited_sources(recorder: Recorder, until: int) -> list[InterruptionRow]:
+    """Return an interruption for each source that is not lost, but not known until then either, such as a logger."""
+    rows: list[InterruptionRow] = []
+    for source, device, _cause, since in recorder.presences.waiting(until):
+        first = since - PADDING_MS
+        rows.append({"source": shown_source(source), "from": first, "to": first, "cause": AWAITED, "ongoing": True})
+        if device is not None:
+            rows[-1]["device"] = device
+    return rows
 
 
 def delivered_until(recorder: Recorder, resends: ResendPort, destination: Destination, query: Query) -> int:
@@ -34,8 +48,7 @@ def delivered_until(recorder: Recorder, resends: ResendPort, destination: Destin
         )
     ]
     reader = QueueReader(ledger, recorder.replays.get)
-    times = [now - IN_TRANSIT_MS, ledger.port.heard_until(ledger.now())]
-    times += [since for _topics, since in ledger.state.left_at_stop.values()]
+    times = [now - max(IN_TRANSIT_MS, PROMPT_MS), recorder.presences.awaited_since()]
     times += [first for first, _, _ in ages.paused(ledger.now())]
     for queue in reader.describe([destination.sid, *feeders], False, ages.delayed(ledger.now())):
         # The ranges of live traffic are much too wide, but an old message can be among it.

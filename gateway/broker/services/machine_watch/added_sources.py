@@ -29,7 +29,7 @@ from gateway.broker.machines.records import Records
 from gateway.broker.machines.sources import node_of, topics_text
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.services.base import Context
-from gateway.broker.services.machine_watch import lost_topics, moves, successors
+from gateway.broker.services.machine_watch import lost_topics, moves
 from gateway.broker.services.machine_watch.known_topics import STEP, KnownTopics, counted_name, is_device
 from gateway.broker.services.machine_watch.pauses import Pauses
 from gateway.broker.services.machine_watch.takers import Takers
@@ -74,10 +74,7 @@ class AddedSources:
         self._of_moves: list[Found] = []
         self._started = context.turn.now()  # monotonic
         self._rules: list[SourceRule] = []
-        self._is_configured = False
         self._declared = Settings().machines
-        self._replaced = successors.replaced_filters([])
-        self._joined: dict[str, int] = {}  # when replaced machines got their filters, if that was since the start
         self._machines: Machines | None = None
         self._records: Records | None = None
         self._named_version = 0  # of the topics from which those were named
@@ -98,13 +95,8 @@ class AddedSources:
                     self._recorder.source_lost_in_crash(name)
 
     def configure(self, settings: Settings) -> None:
-        present = {filter for rule in settings.source for filter in rule.filters}
-        self._joined = {filter: at for filter, at in self._joined.items() if filter in present}
-        if self._is_configured:
-            self._joined |= dict.fromkeys(successors.added_filters(self._rules, settings.source), self._context.utc())
-        self._rules, self._machines, self._is_configured = settings.expected_sources, None, True
+        self._rules, self._machines = settings.expected_sources, None
         self._declared = settings.machines
-        self._replaced = successors.replaced_filters(settings.source)
         self._note_destinations(bool(settings.destinations or settings.primary_host_id or self._rules))
 
     def _note_destinations(self, are_declared: bool = False) -> None:
@@ -167,7 +159,6 @@ class AddedSources:
         self._note_destinations()
         yield from self._topics.sweep()
         yield from self._read_samples()
-        successors.end_interruptions(self._recorder, self._replaced, self.records, self._joined)
         self.lost_since, self._lost, self._of_moves = {}, {}, []
         self._shared_logins = {}
         self._port.publishers.wanted = set()

@@ -6,7 +6,7 @@ login. Any other client is a source of its own.
 """
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.publishers import TopicCounts
@@ -14,7 +14,6 @@ from gateway.broker.core.model.traffic import NAME_CHARS_MAX
 from gateway.broker.features.source_port import SourcePort
 from gateway.broker.machines.known_sources import (
     CLIENT_PREFIX,
-    OVERLAP_MS,
     UNKNOWN_CLIENT,
     KnownClient,
     KnownSource,
@@ -158,14 +157,3 @@ class Clients:
         client = self.client_at(place)
         if client is not None and topic not in client.shared and len(client.shared) < SHARED_MAX:
             client.shared.append(topic)
-
-    def returns(self, cut_off: Mapping[str, int]) -> dict[str, int]:
-        """Return when machines have come back under other ids, by their former ids. ``cut_off`` has when they left."""
-        found: dict[str, int] = {}
-        if not cut_off:
-            return found
-        for (_login, client_id), place in self._places.items():
-            client = self.client_at(place) if client_id in cut_off else None
-            if client is not None and client.client_id != client_id and client.since + OVERLAP_MS > cut_off[client_id]:
-                found[client_id] = max(client.since, cut_off[client_id])
-        return found

@@ -36,6 +36,7 @@ from gateway.broker.services.machine_watch.takers import Takers
 from gateway.broker.services.machine_watch.topic_owners import TopicOwners
 from gateway.common.base.acl import covers
 from gateway.common.settings.groups.input import USER_PREFIX
+from gateway.common.status.report import CONNECTION
 
 TOPICS_MAX: Final = 500  # of a source; a few more stand for their parent topics
 ALL_TOPICS_MAX: Final = 10_000  # of the sources that were added
@@ -111,9 +112,6 @@ class KnownTopics:
                     work = 0
                     yield
         yield from self._settle_owners()
-        for client_id, at in self.clients.returns(self._recorder.clients_cut_off()).items():
-            self._recorder.client_replaced(client_id, at)
-        self._recorder.follow_nameless(self._port.has_assigned_id)
 
     def _learn(self, counts: TopicCounts, heard: list[_Heard]) -> Iterator[None]:
         """What a client sends on another machine's topics counts for that machine. Yields after each topic."""
@@ -432,10 +430,10 @@ class KnownTopics:
         for key in [key for key, due in self._save_at.items() if due <= due_by]:
             self.write(key)
         if due_by == math.inf:
-            cut_off = self._recorder.clients_cut_off()
+            lost = {absence.source for absence in self._recorder.presences.absences() if absence.cause == CONNECTION}
             for key in [key for key in self.known if is_not_added(key) and key not in self._saved_at]:
                 clients = self.known[key].clients.values()
-                if any(self.clients.is_connected(client) or client.client_id in cut_off for client in clients):
+                if any(map(self.clients.is_connected, clients)) or not lost.isdisjoint(self.known[key].topics):
                     self.write(key, is_needed=True)
 
     def write(self, key: str, is_needed: bool = False) -> None:

@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple, final
 
 from gateway.broker.machines.records import MachineRecord, Records
+from gateway.broker.machines.sources import node_of
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.services.machine_watch.pauses import Pauses
 from gateway.common.problems import catalogue
 from gateway.common.problems.problem import Found
 from gateway.common.settings.groups.source import SourceRule
+from gateway.common.status.report import CONNECTION
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 
@@ -61,8 +63,11 @@ class LostGroups:
 
     def _members(self, records: Callable[[], Records], pauses: Pauses, now: int) -> Iterator[tuple[str, _Member]]:
         """Yield the machines that should be connected now, with their groups. A PLC has an alarm of its own."""
-        cut_off, offline = self._recorder.topics_cut_off(), self._recorder.nodes_offline()
-        if not cut_off and not offline:
+        absences = self._recorder.presences.absences()
+        lost = {one.source: one.since for one in absences if one.cause == CONNECTION or node_of(one.source)}
+        for source in self._recorder.presences.heard() if lost else ():
+            lost.pop(source, None)
+        if not lost:
             return
         known = records()
         for record in known.all:
@@ -74,21 +79,18 @@ class LostGroups:
                 due_ms = min(due_ms, rule.hours.expected_ms(now - PATIENCE_MS_MAX, now) or 0)
             if due_ms <= 0:
                 continue
-            loss = self._loss_of(record, cut_off, offline)
+            loss = self._loss_of(record, lost)
             if loss and min(now - loss.since, due_ms) < loss.patience_ms:
                 loss = None
             yield rule.group, _Member(record.name, bool(rule.silence), loss)
 
-    def _loss_of(
-        self, record: MachineRecord, cut_off: dict[str, tuple[list[str], int]], offline: dict[str, int]
-    ) -> _Loss | None:
+    def _loss_of(self, record: MachineRecord, lost: dict[str, int]) -> _Loss | None:
         """A machine is judged by the client that was heard last, since it may have replaced others."""
         latest = max(record.clients, key=lambda machine: machine.client.heard if machine.client else 0)
-        if latest.topics and all(topic in offline for topic in latest.topics):
-            return _Loss(max(offline[topic] for topic in latest.topics), PATIENCE_MS_MIN)
-        if latest.client is None or latest.client.client_id not in cut_off:
+        newest = max(latest.topics, key=lambda topic: latest.topics[topic].last, default="")
+        since = lost.get(newest) or lost.get(self._recorder.ledger.port.stored_source(newest))
+        if since is None:
             return None
-        topics, since = cut_off[latest.client.client_id]
-        tallies = filter(None, map(self._recorder.traffic.live.tallies.get, topics))
+        tallies = filter(None, map(self._recorder.traffic.live.tallies.get, latest.topics))
         usual_ms = min((tally.longest_pause for tally in tallies if tally.longest_pause), default=0)
         return _Loss(since, min(max(2 * usual_ms, PATIENCE_MS_MIN), PATIENCE_MS_MAX))

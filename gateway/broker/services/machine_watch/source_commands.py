@@ -83,7 +83,8 @@ def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dic
         "of_lines": filter(added.takers.takes, router.port(LinePort).sources()),
         "nodes": {node.key: node.is_online() for node in nodes},
         "alarms": iter(alarms),
-        "cut_off": iter(context.recorder.clients_cut_off() if context.recorder else ()),
+        "lost": (absence.source for absence in (context.recorder.presences.absences() if context.recorder else ())),
+        "heard": iter(context.recorder.presences.heard() if context.recorder else ()),
         "inputs": {row["name"]: row["state"] for row in context.broker_status()["inputs"]},
     }
 
@@ -116,10 +117,6 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
     }
     if is_dry_run or removals["waiting"]:
         return removals
-    its_clients = client_ids | {session.client_id for session in sessions}
-    its_topics = index_of(topic for topic in own if not shared.overlaps(topic))
-    if context.recorder is not None:
-        context.recorder.source_retiring(its_clients, its_topics.overlaps)
     for session in sessions:
         router.remove_session(session.client_id, now)
         port.forget_client(session.client_id)
@@ -129,7 +126,7 @@ def _retire(context: Context, added: AddedSources, login: str, request: Request)
     added.retire(login, name, [*given, *learnt], client_ids)
     context.end_series(list(dict.fromkeys(own)), texts(request, "shared"))
     if context.recorder is not None:
-        context.recorder.source_retired(its_clients, its_topics.overlaps)
+        context.recorder.presences.retire(index_of(topic for topic in own if not shared.overlaps(topic)).overlaps)
         context.recorder.commit()
     return removals
 

@@ -23,6 +23,7 @@ from gateway.common.settings.table import Settings
 from gateway.common.status.broker import Status
 from gateway.common.status.inputs import CONNECTED
 from gateway.common.status.report import NO_DESTINATION, SILENCE
+from gateway.common.util.filter_index import index_of
 from gateway.common.util.safe_csv import utc_text
 from gateway.common.util.units import span
 from gateway.common.util.working_hours import working_hours
@@ -56,9 +57,10 @@ class SourceWatch:
         ]
         self._silent: set[str] = set()  # by name
         self._expired: dict[str, int] = {}  # by name: the last message of each that has been silent since
+        silences_ms = {rule.filter: 1000 * rule.silence for rule in rules}
         for filter, cause, since in recorder.lapses():
             if cause == SILENCE and filter in self._heard:
-                self._heard[filter] = min(since - offset_ms, now - 1)
+                self._heard[filter] = min(since - silences_ms[filter] - offset_ms, now - 1)
                 self._watched[filter] = now - GRACE_MS
         self._rules: list[SourceRule] = []
         self._first_filters: dict[str, list[str]] = {}  # by any filter: the first of each source that has it
@@ -80,6 +82,8 @@ class SourceWatch:
         self._groups.configure(settings.source)
         if not settings.input:  # their service may not be loaded
             self._recorder.set_inputs({}, [])
+        with_silence = (rule for rule in self._rules if rule.silence and not rule.name.startswith(USER_PREFIX))
+        self._recorder.presences.declare({one: 1000 * rule.silence for rule in with_silence for one in rule.filters})
         filters = {rule.filter for rule in self._rules}
         first_filters: dict[str, list[str]] = {}
         for rule in self._rules:
@@ -172,9 +176,11 @@ class SourceWatch:
         else:
             recent = [] if self._is_still_collected() else self._recent_names(now)
             lacking = []
+        if expired := [filter for rule in self._newly_silent(silent) for filter in rule.filters]:
+            self._recorder.presences.end(index_of(expired).overlaps, SILENCE)
         self._silent = {rule.name for rule in silent}
         self._uncollected = {rule.filter: self._uncollected.get(rule.filter, now) for rule in lacking}
-        lapses = {(rule.filter, SILENCE): self._heard[rule.filter] + offset_ms for rule in silent}
+        lapses = {(one.filter, SILENCE): self._heard[one.filter] + 1000 * one.silence + offset_ms for one in silent}
         lapses |= {(filter, NO_DESTINATION): since + offset_ms for filter, since in self._uncollected.items()}
         of_devices = []
         if added is not None:
@@ -200,6 +206,10 @@ class SourceWatch:
         if recent and not is_plain_broker and not self._has_collected_source(recent):
             found.append(catalogue.NOTHING_COLLECTED.found(example=sources.node_of(recent[0]) or recent[0]))
         return found
+
+    def _newly_silent(self, silent: list[SourceRule]) -> list[SourceRule]:
+        """A PLC stays known while it answers, whatever it publishes."""
+        return [rule for rule in silent if rule.name not in self._silent and not rule.name.startswith(USER_PREFIX)]
 
     def silences(self) -> dict[str, tuple[list[str], int]]:
         """Return by name the filters and the last message, in UTC ms, of each source whose silence has expired.

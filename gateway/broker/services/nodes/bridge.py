@@ -6,7 +6,6 @@ from typing import Final, cast, final
 
 from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.machines.sources import node_of
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.report.records import RecordedStep
 from gateway.broker.services.nodes.birthless import BirthlessNodes, owing_births
@@ -15,6 +14,7 @@ from gateway.broker.services.nodes.host_state import HostState
 from gateway.broker.services.nodes.observer import KEY, Observer
 from gateway.broker.services.nodes.qos_upgrades import BridgeError, QosUpgrades
 from gateway.broker.services.nodes.rebirths import RebirthScheduler, can_rebirth
+from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.status.sparkplug import Measured, NodeCommand, NodeIdentity, NodeMessages, NodeRow, NodeTotals
 
@@ -43,26 +43,14 @@ class Bridge:
         self.notes = self.observer.load(found, alive_ms)
         for key, seen in self.observer.nodes.items():
             port.restore_clients(key, seen.born_by)
-            if recorder is not None and seen.away is not None and not seen.is_of_line:
-                recorder.node_away(key, seen.away.since)
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
         self._rebirths = RebirthScheduler(port, self.observer)
         self.upgrades = QosUpgrades(port, self.observer)
-        self._birthless = BirthlessNodes(self._is_back, self._is_away)
+        self._birthless = BirthlessNodes(self.observer.back_without_birth, self.observer.away_without_birth)
         self._counters_at = 0
         self._round: list[Node] = []  # nodes whose counters are still to be stored
         self._looked_at: dict[str, tuple[Node, int]] = {}  # nodes whose values are requested, with the expiry time
-
-    def _is_back(self, node: Node, at: int) -> None:
-        self.observer.back_without_birth(node, at)
-        if self._recorder is not None:
-            self._recorder.node_back(node.key, at)
-
-    def _is_away(self, node: Node, since: int) -> None:
-        self.observer.away_without_birth(node, since)
-        if self._recorder is not None and not self.observer.is_of_line(node.key):
-            self._recorder.node_away(node.key, since)
 
     def _clock_stepped(self, step: RecordedStep) -> None:
         """Move the times at which open loss windows begin, so that they end by the same clock."""
@@ -80,7 +68,6 @@ class Bridge:
     def run(self, now: int) -> None:
         """Handle the core's node events and store the changes. Called after each event-loop iteration."""
         for event in self._port.take_events():
-            is_of_line = self.observer.is_of_line(event.node.key)
             if event.kind == FORGOTTEN:
                 self.observer.forget(event.node.key)
                 self._port.state_port.keep(KEY + event.node.key, None, now)
@@ -90,8 +77,9 @@ class Bridge:
             self.observer.event(event)
             if is_new_connection:
                 self.upgrades.connected(event.node, now)
-            if self._recorder is not None and (event.kind == BORN or not is_of_line):
-                self._recorder.node_event(event)
+            is_mapped_birth = event.kind == BORN and event.node.mapped  # its plain topics have the presence
+            if self._recorder is not None and (event.kind == FORGOTTEN or is_mapped_birth):
+                self._recorder.presences.retire(node_filter(event.node.key).__eq__)
             self._rebirths.event(event, now)
         if self.observer.changed:
             self._store(now)
@@ -106,7 +94,6 @@ class Bridge:
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].close_tap()
         self.upgrades.tick(now)
-        self._end_removed_nodes(now)
         if now >= self._counters_at:
             self._counters_at = now + COUNTERS_MS
             self._round = self._port.nodes()
@@ -114,15 +101,6 @@ class Bridge:
             self._note_counters(self._round[:ROUND_MAX])
             del self._round[:ROUND_MAX]
         self.run(now)
-
-    def _end_removed_nodes(self, now: int) -> None:
-        """A node whose mapping is removed cannot return, so its interruption ends."""
-        if self._recorder is None:
-            return
-        for key in map(node_of, self._recorder.nodes_offline()):
-            if self._port.has_lost_its_mapping(key):
-                self._recorder.node_back(key, self._port.state_port.utc_ms(now))
-                self.observer.expect_no_return(key)
 
     def leave(self, now: int) -> None:
         """Prepare for shutdown, before the connections close."""

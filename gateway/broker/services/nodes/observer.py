@@ -217,10 +217,6 @@ class Observer:
         seen.connected, seen.away = False, Absence(since, "connection")
         self.changed.add(node.key)
 
-    def expect_no_return(self, key: str) -> None:
-        self.of(key).away = None
-        self.changed.add(key)
-
     def unbuffered(self, nodes: Iterable[Node]) -> list[str]:
         """Return those of the nodes that are connected, and are not known to keep their data while offline."""
         connected = [node for node in nodes if node.is_online() and not node.mapped and not self.is_of_line(node.key)]

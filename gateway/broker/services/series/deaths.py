@@ -111,7 +111,7 @@ class Deaths:
         recorder = self._context.recorder
         if recorder is None or not recorder.previous_end:
             return []
-        away_since = {node_of(topic): since for topic, since in recorder.nodes_offline().items()}
+        away_since = {node_of(one.source): one.since for one in recorder.presences.absences() if one.device is None}
         return self._port.absent_nodes(lambda key: away_since.get(key, recorder.previous_end))
 
     async def _work(self) -> None:

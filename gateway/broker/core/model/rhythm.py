@@ -1,0 +1,46 @@
+"""Learn the usual pause between a source's readings, and whether it repeats values that have not changed."""
+
+from typing import Final, final
+
+from mypy_extensions import i64
+
+SCAN_MS: Final = 500  # readings that follow each other more closely count as one
+_EQUAL_PAUSES: Final = 3  # in a row make a pace
+_TRUST_MAX: Final = 10  # so many other pauses in a row undo the steadiest pace
+_JITTER_MS: Final = 300
+
+
+def _is_alike(pause: i64, usual: i64) -> bool:
+    return usual > 0 and abs(pause - usual) <= usual * 3 // 10 + _JITTER_MS
+
+
+@final
+class Rhythm:
+    """Times are those of the readings, in UTC ms."""
+
+    def __init__(self, pause: i64 = 0, repeats: bool = False) -> None:
+        self.pause = pause  # 0 = it has no pace
+        self.repeats = repeats  # so it does not send only changes
+        self.scanned_at: i64 = 0
+        self.last_reading: object = None  # of that time, while ``repeats`` is not proven
+        self._trust: i64 = _EQUAL_PAUSES
+        self._last_pause: i64 = 0
+        self._equal_pauses: i64 = 0
+
+    def learn(self, time: i64) -> bool:
+        """Take the time of the next reading, and tell whether it has kept the pace."""
+        pause = time - self.scanned_at
+        if 0 <= pause < SCAN_MS:
+            return False
+        self._equal_pauses = self._equal_pauses + 1 if _is_alike(pause, self._last_pause) else 1
+        self.scanned_at, self._last_pause = time, pause
+        is_on_time = _is_alike(pause, self.pause)
+        if is_on_time:
+            self._trust = min(self._trust + 1, _TRUST_MAX)
+        elif self._equal_pauses >= _EQUAL_PAUSES:
+            self.pause, self._trust, is_on_time = pause, 1, True
+        elif self._trust > 1:
+            self._trust -= 1
+        else:
+            self.pause = 0
+        return is_on_time
