@@ -70,7 +70,7 @@ def stored(postgres):
 
 def gaps(postgres):
     times = "jsonb_build_object('since', extract(epoch FROM since), 'until', extract(epoch FROM until))"
-    return _rows(postgres, f"to_jsonb(t) - 'as_of' || {times}", "forebay_values_gaps")
+    return _rows(postgres, f"to_jsonb(t) - 'as_of' - 'names' - 'except_names' || {times}", "forebay_values_gaps")
 
 
 def count_sets(postgres):

@@ -39,7 +39,10 @@ class Gap(NamedTuple):
     messages: int | None
     is_filled: bool
     is_planned: bool
-    ends_with_birth: bool = False  # in which a Sparkplug node states all its values again
+    ends_with_birth: bool = False  # or with another message in which the source states all its values again
+    names: str = ""  # it concerns only these, one on each line; one that ends with a slash is a prefix
+    except_names: str = ""  # likewise: it concerns all others
+    confirms_names: bool = False  # in place of ends_with_birth, which 0.10.0 would apply to all names
 
 
 class Sweep(NamedTuple):

@@ -250,6 +250,157 @@ def test_a_birth_confirms_a_steady_value(postgresql, rows_s, others, is_complete
     assert [durations(postgresql, second, second)[1] for second in (40, 57, 300)] == [True, False, is_complete]
 
 
+def outage(since_s, until_s, **fields):
+    return gap(since_s, until_s, **{"kind": INTERRUPTION, "cause": "connection", "id": until_s or 0} | fields)
+
+
+def store(server, rows_s, gaps):
+    with prepared(server) as client:
+        client.write([at(second, f"value={second},quality=192i") for second in rows_s])
+        client.write_facts(FactBatch("", [], gaps, None, Complete(WRITER, T, T + 400_000, WRITER)))
+
+
+BORN = outage(50, 60, ends_with_birth=True)
+DOWN = outage(50, 55, topic="#", source_pattern=".*", cause="gateway_down")
+
+
+@pytest.mark.parametrize(
+    ("rows_s", "gaps", "stretches"),
+    [
+        pytest.param([10], [BORN], [(10, 20, 30), (10, 60, 40)], id="a row before the hole"),
+        pytest.param([10, 55], [BORN], [(10, 20, 30), (55, 55, 0), (55, 60, 40)], id="a row inside it"),
+        pytest.param([10, 60], [BORN], [(10, 20, 30), (60, 60, 40)], id="the birth has a row"),
+        pytest.param([10, 70], [BORN], [(10, 20, 30), (10, 60, 10), (70, 70, 30)], id="a later row"),
+        pytest.param([10], [BORN, BORN._replace(id=1)], [(10, 20, 30), (10, 60, 40)], id="of two machines"),
+        pytest.param([10], [gap(30, 40), BORN], [(10, 20, 10), (10, 60, 40)], id="an earlier loss"),
+        pytest.param([10], [BORN, outage(50, 61)], [(10, 20, 30)], id="its device stays away"),
+        pytest.param([10], [BORN, outage(70, None)], [(10, 20, 30), (10, 60, 10)], id="it leaves again"),
+        pytest.param(
+            [10],
+            [BORN, outage(70, 80, ends_with_birth=True)],
+            [(10, 20, 30), (10, 60, 10), (10, 80, 20)],
+            id="two births",
+        ),
+        pytest.param([10, 52], [DOWN, outage(50, 60, is_filled=True)], [(10, 20, 32), (52, 52, 48)], id="a buffer"),
+        pytest.param([10], [DOWN, outage(30, 50, is_filled=True)], [(10, 20, 30)], id="a buffer of another time"),
+        pytest.param([10], [DOWN, gap(50, 60, is_filled=True)], [(10, 20, 30)], id="a resend is no buffer"),
+        pytest.param(
+            [10, 52, 60],
+            [DOWN, outage(50, 53, is_filled=True), outage(53, 60)],
+            [(10, 20, 32), (52, 52, 1), (60, 60, 40)],
+            id="a short buffer",
+        ),
+    ],
+)
+def test_each_stretch_in_which_a_value_is_known_has_a_row(postgresql, rows_s, gaps, stretches):
+    store(postgresql, rows_s, gaps)
+    period = ", ".join(f"to_timestamp({T // 1000 + second})" for second in (20, 100))
+    query = f"""SELECT value, extract(epoch FROM since) - {T // 1000}, seconds
+        FROM forebay_values_durations('north', 'line/ü', 'speed', {period})"""
+    assert postgresql.query(query) == stretches
+
+
+def test_a_period_is_complete_from_the_moment_of_a_birth(postgresql):
+    store(postgresql, [10], [BORN])
+    assert durations(postgresql, 60, 60) == ([(10, 0)], True)
+    assert durations(postgresql, 60, 90) == ([(10, 30)], True)
+    assert durations(postgresql, 59, 90) == ([(10, 0), (10, 30)], False)
+
+
+def complete_names(server, second):
+    moment = f"to_timestamp({T // 1000 + second})"
+    found = server.query(f"""SELECT name FROM forebay_values_catalog,
+        forebay_values_durations(gateway, source, name, {moment}, {moment}) WHERE complete""")
+    return {name for (name,) in found}
+
+
+NAMES = {"m1/kwh", "m1/phase/a", "energy", "m10/kwh", "kwh"}
+OF_DEVICES = [
+    outage(10, 20, names="energy\nm1/", confirms_names=True),
+    outage(12, 15, except_names="energy\nm1/\nm10/"),
+    outage(30, None, names="m10/"),
+]
+
+
+def store_devices(client):
+    client.write([point(T * 10**6, name=name) for name in NAMES])
+    assert client.prepare_facts()
+    client.write_facts(FactBatch("", [], OF_DEVICES, None, Complete(WRITER, T, T + 400_000, WRITER)))
+
+
+def test_a_device_on_a_shared_topic_interrupts_and_confirms_only_its_own_names(postgresql):
+    with prepared(postgresql) as client:
+        store_devices(client)
+    lacking = [NAMES - complete_names(postgresql, second) for second in (5, 10, 25, 40)]
+    assert lacking == [set(), {"m1/kwh", "m1/phase/a", "energy"}, {"kwh"}, {"kwh", "m10/kwh"}]
+
+
+@pytest.mark.parametrize("partitioned", [True, False])
+@pytest.mark.parametrize("owner", [USER, "admin"])
+def test_the_facts_of_0_10_0_are_upgraded_if_the_login_owns_them(postgresql, partitioned, owner):
+    with prepared(postgresql, partitioned=partitioned) as client:
+        postgresql.query(f"""
+            DROP FUNCTION forebay_values_gap_keys CASCADE;
+            UPDATE pg_proc SET prosrc = replace(prosrc, 'except_names', '') WHERE proname = 'forebay_values_durations';
+            ALTER TABLE forebay_values_gaps DROP names, DROP except_names, OWNER TO {owner};
+            GRANT ALL ON forebay_values_gaps TO {USER}""")
+        store_devices(client)
+        assert postgresql.query("SELECT ends_with_birth FROM forebay_values_gaps") == [(False,)] * 3
+        assert client.maintain() == ""
+        if owner != USER:
+            assert postgresql.query("SELECT to_regproc('forebay_values_gap_keys')") == [(None,)]
+            postgresql.query(schema.for_administrator(row_of(postgresql, partitioned=partitioned)))
+        assert complete_names(postgresql, 25) == set()
+        store_devices(client)
+    assert complete_names(postgresql, 25) == NAMES - {"kwh"}
+
+
+@pytest.mark.parametrize(
+    ("pattern", "source"),
+    [
+        (r"^(a\.b/\(c\|d\)\\|other)$", "a.b/(c|d)\\"),
+        (r"^(g/n|spBv1\.0/g/[^/]*/n(/.*)?|uns/g/n(/.*)?)$", "uns/g/n/_/arm/x"),
+        (r"^(g/n|spBv1\.0/g/[^/]*/n(/.*)?|uns/g/n(/.*)?)$", "spBv1.0/g/NDATA/n"),
+        ("^(hall/|yard/)?(press(/.*)?)$", "press"),
+        ("^(lyon/)(hall/|yard/)?(press)$", "lyon/yard/press"),
+        ("^(hall-)([^/]*/press)$", "hall-4/press"),
+        ("^(/press/)$", "/press/"),
+        ("^(pres+)$", "press"),
+        ("ress", "press"),
+    ],
+)
+def test_the_index_finds_each_pattern_that_matches(postgresql, pattern, source):
+    store(postgresql, [0], [gap(50, 60, source_pattern=pattern)])
+    with postgresql.connect() as connection:
+        connection.execute("UPDATE forebay_values SET source = %s", [source])
+    assert [complete_names(postgresql, second) for second in (40, 70)] == [{"speed"}, set()]
+
+
+@pytest.mark.parametrize(
+    ("source", "name", "pattern", "names"),
+    [
+        ("hall/a/m{}", "speed", "^(hall/a/m{0})$", ""),
+        ("l4/uns/g/m{}/_/speed", "speed", r"^(l4/)?(g/m{0}|spBv1\.0/g/[^/]*/m{0}(/.*)?|uns/g/m{0}(/.*)?)$", ""),
+        ("shop", "m{}/speed", "^(shop)$", "m{}/"),
+    ],
+)
+def test_a_tag_reads_only_its_own_gaps(postgresql, source, name, pattern, names):
+    gaps = [
+        outage(second, second + 1, id=number, source_pattern=pattern.format(number), names=names.format(number))
+        for number in range(200)
+        for second in range(10, 60, 10)
+    ]
+    store(postgresql, [0], gaps)
+    with postgresql.connect() as connection, connection.transaction():
+        connection.execute("UPDATE forebay_values SET source = %s, name = %s", [source.format(7), name.format(7)])
+        connection.execute("ANALYZE")
+        query = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname ~ 'values_gaps$'"
+        [(before,)] = connection.execute(query)
+        assert connection.execute("""SELECT seconds FROM forebay_values_catalog,
+            forebay_values_durations(gateway, source, name, '2000-01-01', now())""").fetchall() == [(10,)]
+        assert connection.execute(query).fetchall() == [(before + 5,)]
+
+
 def test_a_line_has_only_the_gaps_under_its_name_and_its_latest_completeness(postgresql):
     with prepared(postgresql) as client:
         client.write(of_gateway([at(0)], "south"))

@@ -2,40 +2,52 @@
 
 import zlib
 from collections import Counter
-from collections.abc import Iterator
-from functools import cache
-from typing import Final
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, partial
+from itertools import product
+from typing import Final, NamedTuple
 
 from gateway.broker.core.model.traffic import UNKNOWN_TOPIC
 from gateway.broker.machines.records import Records
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report.period_records import PADDING_MS
-from gateway.broker.services.facts.stored_sources import mapped_from, pattern_for
-from gateway.common.base.source_tags import SPARKPLUG
+from gateway.broker.services.facts.stored_sources import ANY_SOURCE, mapped_from, names_of, pattern_for
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import GAP, INTERRUPTION, Gap, Sweep
-from gateway.common.status.report import CONNECTION, GATEWAY_DOWN, OFFLINE, FilledRow, GapRow, InterruptionRow, Report
+from gateway.common.status.report import FilledRow, GapRow, InterruptionRow, Report
 
 MACHINES_MAX: Final = 50  # a gap of more has one row, without a machine
-_ABSENCES: Final = (CONNECTION, OFFLINE, GATEWAY_DOWN)  # the causes after which a node connects anew
+type Devices = Mapping[str, Sequence[str]]  # by topic: the prefixes of the devices that share it
 
 
-def gaps_in(report: Report, writer: str, records: Records, settings: Settings) -> set[Gap]:
+class _Scope(NamedTuple):
+    """Some series of a source. Only a scope that has no others can be confirmed."""
+
+    pattern: str
+    is_exact: bool
+    names: str = ""
+    except_names: str = ""
+
+
+def gaps_in(
+    report: Report, writer: str, records: Records, settings: Settings, devices: Devices = frozendict()
+) -> set[Gap]:
     """Return them without ``as_of``, so that they can be compared with earlier ones. A gap that grows keeps its id."""
     found = set()
     alike: Counter[object] = Counter()
-    for gap in _without_ids(report, writer, records, settings):
-        key = (gap.kind, gap.machine, gap.topic, gap.since, gap.cause, gap.is_filled)
+    for gap in _without_ids(report, writer, records, settings, devices):
+        key = (gap.kind, gap.machine, gap.topic + gap.names, gap.since, gap.cause, gap.is_filled)
         alike[key] += 1
         found.add(gap._replace(id=zlib.crc32(repr((key, alike[key])).encode())))
     return found
 
 
-def _without_ids(report: Report, writer: str, records: Records, settings: Settings) -> Iterator[Gap]:
+def _without_ids(report: Report, writer: str, records: Records, settings: Settings, devices: Devices) -> Iterator[Gap]:
     decoded_prefix = settings.decoded_prefix
     common_names = records.common_names()
-    moved_parts = [owned.part for owned in records.owned_around(ANY) if owned.part.series]
+    options = settings.source_options
+    pattern_of = partial(pattern_for, records=records, decoded_prefix=decoded_prefix)
 
     def is_node(source: str) -> bool:
         return records.names.has_node(node_filter(source))
@@ -47,17 +59,31 @@ def _without_ids(report: Report, writer: str, records: Records, settings: Settin
         return sorted(names) if 0 < len(names) <= MACHINES_MAX else [""]
 
     @cache
-    def pattern_of(source: str) -> str:
-        if source.startswith(UNKNOWN_TOPIC):
-            return pattern_for([ANY], (), decoded_prefix)
+    def scopes_of(source: str, device: str | None, is_confirmed: bool) -> list[_Scope]:
+        if source == ANY or source.startswith(UNKNOWN_TOPIC):
+            return [_Scope(ANY_SOURCE, is_exact=False)]
+        if device and is_node(source):
+            return [_Scope(pattern_of([node_filter(source)], device=device), is_exact=True)]
         may_be_node = source.count("/") == 1 and "#" not in source and "+" not in source  # shown as GROUP/NODE
         own = [source, node_filter(source)] if may_be_node else [source]
-        return pattern_for([*own, *mapped_from(source, settings.mapping, decoded_prefix)], moved_parts, decoded_prefix)
+        mapped = mapped_from(source, settings.mapping, decoded_prefix)
+        if device is not None and (source in devices or not may_be_node):
+            names = names_of([device] if device else devices.get(source, ()), options.tags_for(source))
+            scope = _Scope(pattern_of([source]), is_exact=True)
+            scope = scope._replace(names=names) if device else scope._replace(except_names=names)
+        elif is_confirmed:
+            scope = _Scope(pattern_of(own), is_exact=device is None)
+        else:
+            return [_Scope(pattern_of(own + mapped), is_exact=False)]
+        # A mapping has its own names, and may unite several topics in one device.
+        return [scope, _Scope(pattern_of(mapped), is_exact=False)] if mapped else [scope]
 
     def for_each_machine(row: GapRow | FilledRow | InterruptionRow, kind: str, has_ended: bool) -> Iterator[Gap]:
         is_of_service = row.get("destination") not in (None, writer)  # which publishes other topics than it reads
-        is_of_nodes = row["source"].startswith(SPARKPLUG) or is_node(row["source"])
-        for machine in machines_of(row["source"]):
+        is_confirmed = has_ended and bool(row.get("confirmed"))
+        scopes = scopes_of(ANY if is_of_service else row["source"], row.get("device"), is_confirmed)
+        for machine, scope in product(machines_of(row["source"]), scopes):
+            confirms, has_all_names = is_confirmed and scope.is_exact, not (scope.names or scope.except_names)
             yield Gap(
                 writer=writer,
                 as_of=0,
@@ -65,14 +91,17 @@ def _without_ids(report: Report, writer: str, records: Records, settings: Settin
                 kind=kind,
                 machine=machine,
                 topic=row["source"],
-                source_pattern=pattern_of(ANY if is_of_service else row["source"]),
+                source_pattern=scope.pattern,
                 since=row["from"],
                 until=row["to"] if has_ended else None,
                 cause=row["cause"],
                 messages=None,
-                is_filled=False,
+                is_filled=bool(row.get("filled")),
                 is_planned=bool(row.get("planned")),
-                ends_with_birth=has_ended and is_of_nodes and row["cause"] in _ABSENCES,
+                ends_with_birth=confirms and has_all_names,
+                names=scope.names,
+                except_names=scope.except_names,
+                confirms_names=confirms and not has_all_names,
             )
 
     for gap in report["gaps"]:

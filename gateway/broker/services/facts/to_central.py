@@ -14,7 +14,7 @@ from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.services.base import Context
 from gateway.broker.services.facts.feed import Feed
 from gateway.broker.services.facts.from_lines import FromLines, Told
-from gateway.broker.services.facts.stored_sources import as_literal
+from gateway.broker.services.facts.stored_sources import ANY_SOURCE, as_literal
 from gateway.common.base.uplink_config import IN, Rule
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, pack, unpack
@@ -96,7 +96,8 @@ def as_forwarded(facts: Iterable[Fact], rules: Iterable[Rule]) -> Iterator[Fact]
             filters = {far + fact.filter.removeprefix(near) for near, far in prefixes if fact.filter.startswith(near)}
             yield from (fact._replace(filter=filter) for filter in sorted(filters))
         elif isinstance(fact, Gap) and prefixes != [("", "")]:
-            yield fact._replace(source_pattern=_forwarded_pattern(fact.source_pattern, prefixes))
+            gap = fact._replace(source_pattern=_forwarded_pattern(fact.source_pattern, prefixes))
+            yield gap._replace(ends_with_birth=False, confirms_names=False) if gap.source_pattern == ANY_SOURCE else gap
         else:
             yield fact
 
@@ -104,7 +105,7 @@ def as_forwarded(facts: Iterable[Fact], rules: Iterable[Rule]) -> Iterator[Fact]
 def _forwarded_pattern(pattern: str, prefixes: list[tuple[str, str]]) -> str:
     """If a rule takes a prefix away, the pattern no longer fits, and the gap concerns any source."""
     if not pattern.startswith("^") or any(near for near, _ in prefixes):
-        return ".*"
+        return ANY_SOURCE
     added = "|".join(as_literal(far) for _, far in prefixes if far)
     may_lack = "?" if ("", "") in prefixes else ""
     return f"^({added}){may_lack}{pattern[1:]}" if added else pattern

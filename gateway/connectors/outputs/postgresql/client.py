@@ -34,7 +34,7 @@ from gateway.connectors.outputs.points import time_of
 from gateway.connectors.outputs.postgresql import schema
 from gateway.connectors.outputs.postgresql.cells import SetRow
 from gateway.connectors.outputs.postgresql.connection import SHORT_LOCK_WAIT, Session, Statement
-from gateway.connectors.outputs.postgresql.fact_schema import upgrade_catalog
+from gateway.connectors.outputs.postgresql.fact_schema import upgrade_facts
 from gateway.connectors.outputs.postgresql.facts import FactTables
 from gateway.connectors.outputs.postgresql.names import Names
 from gateway.connectors.outputs.postgresql.rows import DAY_MS, Rows
@@ -233,18 +233,18 @@ class PostgreSql:
     def maintain(self) -> str:
         """Create next month's partition in good time, drop the old ones, and bring an old view up to date."""
         names, keep = self._names, self._row.retention
-        if not self._statements.is_partitioned:
-            move = f"forebay output show {self._row.name} --move-sql"
-            return f"its retention needs the partitioned layout: see {move}" if keep else ""
         months = f"SELECT {names.add_month}(now()), {names.add_month}(now() + interval '7 days')"
-        chores: dict[str, Statement] = {
-            "create a partition": (months, None),
-            "make its view writable": (schema.upgrade_view(names), None),
-            "update its catalog": (upgrade_catalog(names), None),
-        }
-        if keep:
-            chores["delete old rows"] = t"SELECT {SQL(names.expire):q}({timedelta(seconds=keep)})"
+        chores: dict[str, Statement] = {}
         failures = []
+        if self._statements.is_partitioned:
+            chores["create a partition"] = (months, None)
+            chores["make its view writable"] = (schema.upgrade_view(names), None)
+            if keep:
+                chores["delete old rows"] = t"SELECT {SQL(names.expire):q}({timedelta(seconds=keep)})"
+        elif keep:
+            move = f"forebay output show {self._row.name} --move-sql"
+            failures.append(f"its retention needs the partitioned layout: see {move}")
+        chores["update its gaps and their function"] = (upgrade_facts(names), None)
         for what, statement in chores.items():
             try:
                 with self._connected():

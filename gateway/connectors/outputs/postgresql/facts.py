@@ -12,7 +12,7 @@ from psycopg.sql import SQL
 from gateway.common.status.facts import Complete, Gap, Sweep
 from gateway.connectors.outputs.database import FactBatch, FactsRefusedError, NamedSource
 from gateway.connectors.outputs.postgresql.connection import SHORT_LOCK_WAIT, Session
-from gateway.connectors.outputs.postgresql.fact_schema import add_facts
+from gateway.connectors.outputs.postgresql.fact_schema import add_facts, knows_names
 from gateway.connectors.outputs.postgresql.names import Names
 from gateway.connectors.outputs.postgresql.rows import NUL_SYMBOL
 
@@ -22,11 +22,13 @@ SELECT num_nulls(to_regclass(%(complete)s), to_regclass(%(named)s), to_regclass(
     has_schema_privilege(relnamespace, 'CREATE'),
     (SELECT bool_and(has_table_privilege(to_regclass(name), privilege))
     FROM unnest(ARRAY[%(machines)s, %(gaps)s, %(writers)s]) AS name,
-        unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS privilege)
+        unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS privilege), {knows_names}
 FROM pg_class WHERE oid = to_regclass(%(values)s)"""
 _GAP_COLUMNS: Final = (
-    "kind, machine, topic, until, cause, messages, filled, planned, ends_with_birth, source_pattern, as_of"
+    "kind, machine, topic, until, cause, messages, filled, planned, source_pattern, as_of, ends_with_birth"
 )
+_OF_NAMES: Final = r"""OR confirms_names,
+    string_to_array(nullif(names, ''), E'\n'), string_to_array(nullif(except_names, ''), E'\n')"""
 
 
 def _time(utc_ms: int | Template | None) -> Template:
@@ -53,6 +55,7 @@ class FactTables:
     def __init__(self, session: Session, names: Names, gateway: str, advice: str) -> None:
         self._session, self._names, self._gateway, self._advice = session, names, gateway, advice
         self._machines, self._gaps, self._writers = SQL(names.machines), SQL(names.gaps), SQL(names.writers)
+        self._knows_names = False  # otherwise a gap is stored for all names of its source
 
     @contextlib.contextmanager
     def _refusals(self) -> Iterator[None]:
@@ -67,13 +70,14 @@ class FactTables:
     def prepare(self) -> bool:
         """Create what is missing. The rights are looked up first, which keeps errors out of the server's log."""
         with self._refusals():
-            found = self._session.run((_STATE, vars(self._names)))
+            found = self._session.run((_STATE.format(knows_names=knows_names(self._names)), vars(self._names)))
             if not found:
                 return False
-            [(has_all, may_create, may_write)] = found
+            [(has_all, may_create, may_write, self._knows_names)] = found
             if not has_all and may_create:
                 lock = t"SELECT pg_advisory_xact_lock(hashtext({self._names.values}))"
                 self._session.run(SHORT_LOCK_WAIT, lock, (add_facts(self._names), None))
+                self._knows_names = True
             elif not (has_all and may_write):
                 raise FactsRefusedError(f"the user may not create or write their tables; {self._advice}")
         return True
@@ -118,16 +122,18 @@ WHERE (stored.machine, stored.label, stored.machine_group)
     IS DISTINCT FROM (excluded.machine, excluded.label, excluded.machine_group)"""
 
     def _add_gaps(self, gaps: Sequence[Gap], gateway: str, is_own: bool) -> Template:
-        columns = SQL(_GAP_COLUMNS)
-        excluded = SQL(", ".join(f"excluded.{column}" for column in _GAP_COLUMNS.split(", ")))
+        listed, of_names = _GAP_COLUMNS, SQL("")
+        if self._knows_names:
+            listed, of_names = f"{listed}, names, except_names", SQL(_OF_NAMES)
+        columns, excluded = SQL(listed), SQL(", ".join(f"excluded.{column}" for column in listed.split(", ")))
         since, until, as_of = _time(t"since"), _time(t"until"), _time(t"as_of")
         return t"""\
 INSERT INTO {self._gaps:q} AS stored (gateway, writer, since, id, {columns:q})
 SELECT {gateway}, writer, {since:q}, id, kind, nullif(machine, ''), topic, {until:q}, cause, messages,
-    is_filled, is_planned, ends_with_birth, source_pattern, {as_of:q}
+    is_filled, is_planned, source_pattern, {as_of:q}, ends_with_birth {of_names:q}
 FROM json_to_recordset({_json(gaps)}::json) AS given (writer text, as_of bigint, id bigint, kind text, machine text,
     topic text, source_pattern text, since bigint, until bigint, cause text, messages bigint, is_filled boolean,
-    is_planned boolean, ends_with_birth boolean)
+    is_planned boolean, ends_with_birth boolean, names text, except_names text, confirms_names boolean)
 WHERE ('' ~ source_pattern) IS NOT NULL -- a wrong pattern would make each query fail
 ON CONFLICT (gateway, writer, since, id) DO UPDATE SET ({columns:q}) = ({excluded:q})
 WHERE {is_own} OR stored.as_of NOT BETWEEN excluded.as_of AND now()"""

@@ -28,6 +28,7 @@ class Names:
         self.follow_data = self._own("follow_data")  # the function of the triggers on the narrow rows
         self.machines, self.gaps, self.writers = self._own("machines"), self._own("gaps"), self._own("writers")
         self.complete, self.durations = self._own("complete"), self._own("durations")
+        self.gap_keys = self._own("gap_keys")  # the function of the index that finds a tag's gaps
         self.named, self.named_rows = self._own("named"), self._own("named_rows")
         self.catalog, self.catalog_rows = self._own("catalog"), self._own("catalog_rows")
 
