@@ -98,7 +98,13 @@ def _correct(result: Result, hints: Hints) -> None:
 def _keep_unsure_time(result: Result, hints: Hints) -> None:
     newest = result.newest_time
     if hints.is_time_unsure and newest and all(value.name != DEVICE_TIME for value in result.values):
-        result.add(Value(DEVICE_TIME, result.unplaced_times.get(newest) or iso8601(newest), newest, GOOD, ""))
+        _add_own(result, Value(DEVICE_TIME, result.unplaced_times.get(newest) or iso8601(newest), newest, GOOD, ""))
+
+
+def _add_own(result: Result, value: Value) -> None:
+    """Add a value that the message lacks. It is no sign of a further device."""
+    value.device = result.values[0].device if result.values else ""
+    result.add(value)
 
 
 def labels_in(values: list[Value], apart_by: str) -> dict[int, Value]:
@@ -161,6 +167,7 @@ def _set_apart(result: Result, hints: Hints) -> None:
 def _add_prefix(value: Value, content: object, remark: str) -> None:
     value.prefix = prefix_of(content)
     value.name = f"{value.prefix}/{value.name}"
+    value.device = f"{value.prefix}/{value.device}" if value.device else value.prefix
     value.remark = value.remark or remark
     if value.element_at:
         value.element_at += len(value.prefix) + 1
@@ -188,4 +195,4 @@ def _end_series(result: Result, names: list[str], arrived: int) -> None:
         if name not in present:
             end = Value(joined("", name), None, latest if latest > arrived else 0, BAD, "")
             end.remark = END_REMARK
-            result.add(end)
+            _add_own(result, end)

@@ -59,6 +59,7 @@ class Place:
         self.variant: int = 0
         self.rated: bool = False  # in its rows, a number after the value is a quality
         self.element_at: int = 0  # as in ``Value``
+        self.device: str = ""  # likewise
         self.is_member: bool = False  # its own key has made it
         self.is_dated: bool = False  # its own object has a time
         self.boxed: bool = False  # each of its members is a list, even a single value
@@ -70,7 +71,7 @@ class Place:
         full = joined(self.name, name) if name else self.name
         place = Place(full, hash((self.origin, key)), self.time, self.quality, self.depth + 1)
         place.variant = self.variant
-        place.element_at = self.element_at
+        place.element_at, place.device = self.element_at, self.device
         if not name:
             place.unit = self.unit
             place.type = self.type

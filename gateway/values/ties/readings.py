@@ -24,7 +24,7 @@ class SeriesSet:
     def __init__(self, source: str, names: list[str], devices: list[str]) -> None:
         self.source = source
         self.names = names
-        self.devices = devices  # the prefixes of the names, each once; "" for those without
+        self.devices = devices  # each ``Value.device`` once
         self.digest: int = crc32("\n".join(names).encode())
 
 
@@ -114,7 +114,7 @@ def _are_one_reading(values: list[Value]) -> bool:
 
 
 def _reading_of(source: str, time: int, values: list[Value]) -> TimedReading:
-    devices = list(dict.fromkeys([value.prefix for value in values]))
+    devices = list(dict.fromkeys([value.device for value in values]))
     series = SeriesSet(source, [value.series for value in values], devices)
     content = SEPARATOR.join([value.content() for value in values])
     reading = TimedReading(series, time, content, any(value.from_device for value in values))

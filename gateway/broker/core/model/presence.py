@@ -223,7 +223,7 @@ class Presences:
             hold_ms = 0 if presence.ended_by else presence.hold_ms()
             has_held = is_due and hold_ms > 0 and time <= max(presence.stated_at, presence.settled) + hold_ms
             if not has_held:
-                self._interrupt(presence, time if is_due else utc)
+                self._interrupt(presence, max(time, self.started) if is_due else utc)
         presence.carrier = carrier
 
     def read(self, presence: Presence, carrier: Carrier, own_time: i64, utc: i64) -> bool:
@@ -233,7 +233,7 @@ class Presences:
         self.hear(presence, carrier, time, utc)
         is_on_time = presence.rhythm.learn(time)
         presence.note_delay(time, utc, is_on_time or time > carrier.opened_at())
-        if time < carrier.opened_at() or utc - time > PROMPT_MS:
+        if time < max(presence.settled, carrier.opened_at()):
             self.fill(presence, time)
         presence.reading_time, presence.stated_at, presence.arrived = own_time, time, utc
         return is_on_time

@@ -24,7 +24,7 @@ IN_TRANSIT_MS: Final = (
 def awaited_sources(recorder: Recorder, until: int) -> list[InterruptionRow]:
     """Return an interruption for each source that is not lost, but not known until then either, such as a logger."""
     rows: list[InterruptionRow] = []
-    for source, device, _cause, since in recorder.presences.waiting(until):
+    for source, device, _cause, since in recorder.presences.waiting(until + PADDING_MS):
         first = since - PADDING_MS
         rows.append({"source": shown_source(source), "from": first, "to": first, "cause": AWAITED, "ongoing": True})
         if device is not None:
@@ -48,7 +48,7 @@ def delivered_until(recorder: Recorder, resends: ResendPort, destination: Destin
         )
     ]
     reader = QueueReader(ledger, recorder.replays.get)
-    times = [now - max(IN_TRANSIT_MS, PROMPT_MS), recorder.presences.awaited_since()]
+    times = [now - max(IN_TRANSIT_MS, PROMPT_MS), recorder.presences.awaited_since() - 1]
     times += [first for first, _, _ in ages.paused(ledger.now())]
     for queue in reader.describe([destination.sid, *feeders], False, ages.delayed(ledger.now())):
         # The ranges of live traffic are much too wide, but an old message can be among it.
