@@ -91,14 +91,19 @@ class PresenceRecords:
     # The records
 
     def collect(self) -> None:
-        started = self._presences.started
         for note in self._presences.take_notes():
             self._record(note)
             self.on_note(note)
             if note.source in self._cut_off and note.cause == CONNECTION:
+                self._prolong_gap(note.source, note.last)
                 self._cut_off.remove(note.source)
-                if started <= note.last <= started + RETURN_MS:  # its gap lasts until it is back
-                    self._ledger.pending.add((ALL, note.source, GATEWAY_DOWN, UNCERTAIN), started, note.last)
+
+    def _prolong_gap(self, source: str, until: int) -> bool:
+        """The gap of a stop lasts until its source is back. Return False if it takes too long."""
+        started = self._presences.started
+        if is_in_time := started <= until <= started + RETURN_MS:
+            self._ledger.pending.add((ALL, source, GATEWAY_DOWN, UNCERTAIN), started, until)
+        return is_in_time
 
     def _record(self, note: Note) -> None:
         self._ledger.pending.add(key_of_note(note.source, note.device, note.cause), note.first, note.last)
@@ -106,8 +111,8 @@ class PresenceRecords:
     def stopping(self, cut_off: set[str]) -> None:
         """``cut_off`` are the sources that lose messages by this stop. Open interruptions must outlast a rollback."""
         ledger = self._ledger
-        is_brief_run = ledger.utc() <= self._presences.started + RETURN_MS
-        ledger.state.stopped_sources = sorted(cut_off | self._cut_off if is_brief_run else cut_off)
+        still_away = {source for source in self._cut_off if self._prolong_gap(source, ledger.utc())}
+        ledger.state.stopped_sources = sorted(cut_off | still_away)
         for absence in self.absences():
             self._record(Note(*absence, max(ledger.utc(), absence.since)))
 

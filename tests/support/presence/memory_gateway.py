@@ -7,11 +7,13 @@ from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.report.query import Query
 from gateway.broker.services.facts import waiting
 from gateway.common.base.limits import Collector
+from gateway.common.base.source_tags import TagSet
 from gateway.common.base.stamp import line_values
-from gateway.common.base.value_options import DEFAULTS
+from gateway.common.base.value_options import DEFAULTS, SourceOptions
 from tests.support.core.core_rig import connect, core_of
 from tests.support.core.report_rig import ReportRig
-from tests.support.presence.model import PERIOD_MS
+from tests.support.mqtt import wire_format as mqtt
+from tests.support.presence.model import NEW_TOPIC, PERIOD_MS
 from tests.support.sparkplug.value_rig import install
 
 _POINT = re.compile(rb"topic=([^,]+),metric=(?:([^ /]+)/)?level value=(\d+)\S*,quality=192i\S* (\d+)$")
@@ -19,8 +21,10 @@ _NEVER = 10**15
 
 
 class MemoryGateway(ReportRig):
-    def __init__(self, **limits):
-        super().__init__(declared=[Collector("db", "db", (), stamp=line_values(DEFAULTS, "db", True))], **limits)
+    def __init__(self):
+        collector = Collector("db", "db", (), stamp=line_values(DEFAULTS, "db", True))
+        replacement = TagSet(NEW_TOPIC, "plant/replaced", list)
+        super().__init__(declared=[collector], source_options=SourceOptions([], [replacement]))
         self.synchronised = True
         self.levels = {}  # by topic and prefix, and then by the row's key
         self._ticked = self.utc
@@ -58,14 +62,23 @@ class MemoryGateway(ReportRig):
 
     def start(self):
         self.restart()
-        self._join()
+        for packet in self._join().take_all():
+            self._store(packet.payload)
 
     def _collect(self):
-        for packet in self._collector.take_all():
-            for line in packet.payload.splitlines():
-                if found := _POINT.search(line):
-                    series = (found[1].decode(), (found[2] or b"").decode())
-                    self.levels.setdefault(series, {})[int(found[4])] = int(found[3])
+        """Unlike ``take_all``, this lets no time pass."""
+        link = self._collector.link
+        while not link.closed and (size := mqtt.frame_size(link.inbox)):
+            packet = mqtt.parse(bytes(link.inbox[:size]), 5)
+            del link.inbox[:size]
+            if packet["qos"]:
+                link.send(mqtt.ack(mqtt.PUBACK, packet["pid"], 5))
+            self._store(packet["payload"])
+
+    def _store(self, payload):
+        for found in filter(None, map(_POINT.search, payload.splitlines())):
+            series = (found[1].decode(), (found[2] or b"").decode())
+            self.levels.setdefault(series, {})[int(found[4])] = int(found[3])
 
     def facts(self):
         """Return ``complete_until``, and the gaps and interruptions that a database would have."""
@@ -98,8 +111,7 @@ class MemoryGateway(ReportRig):
         holes = [
             (row["from"] + 1000, _NEVER if row.get("ongoing") else row["to"] - 1000)
             for row in own
-            if not row.get("filled") and row["cause"] != "crash" or "destination" in row
-            if row["source"] != "#" or "destination" in row or not any(_overlap(row, other) for other in filled)
+            if "destination" in row or not (row.get("filled") or _is_filled_downtime(row, filled))
         ]
         stored = sorted(
             (key // 10**6, level) for key, level in self.levels.get((machine.topic, machine.prefix), {}).items()
@@ -109,15 +121,15 @@ class MemoryGateway(ReportRig):
             for time, level in stored
         ]
         for moment in (row["to"] - 1000 for row in own if row.get("confirmed")):
-            if before := [level for time, level in stored if time <= moment]:
-                stretches.append(
-                    (moment, before[-1], min((first for first, last in holes if last > moment), default=_NEVER))
-                )
+            before = [level for time, level in stored if time <= moment]
+            cut = min((first for first, last in holes if last > moment), default=_NEVER)
+            stretches += [(moment, level, cut) for level in before[-1:]]
         return sorted(stretches)
 
 
-def _overlap(row, other):
-    return row["from"] + 2000 < other["to"] and other["from"] + 2000 < row["to"]
+def _is_filled_downtime(row, filled):
+    overlapping = [one for one in filled if row["from"] + 2000 < one["to"] and one["from"] + 2000 < row["to"]]
+    return row["source"] == "#" and bool(overlapping)
 
 
 def _figure(stretches, starts, first):

@@ -16,6 +16,7 @@ STEP_MS = 250
 PERIOD_MS = 10_000
 KEEP_ALIVE_S = 10
 CRASH_MS = 80_000  # before a kill: the time since the last save, and a keep alive
+NEW_TOPIC = "plant/successor"  # whose values the gateway stores under plant/replaced
 ENDS = ("orderly", "cut", "frozen")  # of a connection
 
 
@@ -55,7 +56,7 @@ class Client:
         if how == "frozen":
             self._frozen.append(self.link)
         elif self.link:
-            self.link.close()
+            self.link.end()
         self.link = None
 
 
@@ -64,6 +65,7 @@ class Machine:
 
     pace_ms = 0
     keeps_readings = False
+    own_topic = ""  # if its values are stored under another
 
     def __init__(self, plant, name, client=None):
         self.plant, self.name, self.topic, self.prefix = plant, name, f"plant/{name}", ""
@@ -98,7 +100,7 @@ class Machine:
 
     def say(self, level, **more):
         if self.client.link:
-            self.client.publish(self.topic, json.dumps({"level": level, **more}).encode())
+            self.client.publish(self.own_topic or self.topic, json.dumps({"level": level, **more}).encode())
             self.sent.add(level)
 
     def note_knowable(self, first, last):
@@ -112,7 +114,7 @@ class Machine:
         recent = [one for one in range(max(level - 3, 0), level + 1) if one in self.sent]
         return (
             bool(self.pace_ms and recent)
-            and time - self.measured[recent[-1]] <= 3 * (self.pace_ms + STEP_MS + 50) + self.plant.slop_ms
+            and time - self.measured[recent[-1]] <= 3 * (self.pace_ms + STEP_MS) + self.plant.slop_ms
         )
 
 
@@ -229,6 +231,14 @@ class OnChange(Machine):
         pass
 
 
+class Replaced(OnChange):
+    """After its first fault, another device takes its place."""
+
+    def fail(self):
+        super().fail()
+        self.own_topic, self.client.name = NEW_TOPIC, "successor"
+
+
 class Node(OnChange):
     """Its birth has the time of the last change."""
 
@@ -261,7 +271,7 @@ class Plant:
         self.is_up, self.downtimes, self.kills = True, [], []
         self.hub = Client(self, "hub")
         self.machines = [
-            kind(self, kind.__name__.lower()) for kind in (Steady, Sleeper, Buffering, Logger, OnChange, Node)
+            kind(self, kind.__name__.lower()) for kind in (Steady, Sleeper, Buffering, Logger, OnChange, Replaced, Node)
         ]
         self.machines += [Lathe(self, "lathe-a"), Lathe(self, "lathe-b")]
         self.machines += [
@@ -308,7 +318,8 @@ class Plant:
     def look(self):
         """No complete figure changes. Only a kill can take one back, since the gateway saves once a minute."""
         periods = range(self.first, self.now - PERIOD_MS, PERIOD_MS)
-        self.figures = self.gateway.figures(self.machines, periods)
+        found = self.gateway.figures(self.machines, periods)
+        self.figures = {key: figure and _by_level(figure) for key, figure in found.items()}
         for (machine, first), told in self.told.items():
             figure = self.figures.get((machine, first))
             assert figure == told or (figure is None and self._is_before_kill(first)), self._where(machine, first)
@@ -349,6 +360,11 @@ class Plant:
                     return False
             at += ms
         return at == first + PERIOD_MS
+
+
+def _by_level(figure):
+    """A value that is stated again may get a second row."""
+    return [(level, sum(ms for _, ms in rows)) for level, rows in itertools.groupby(figure, lambda row: row[0])]
 
 
 def play(seed, gateway, ms=240_000, slop_ms=0):

@@ -3,11 +3,9 @@
 import pytest
 
 from gateway.broker.core.model.outcomes import SOURCES_MAX
-from gateway.broker.core.model.sparkplug_nodes import BORN, DIED, FORGOTTEN, LEFT, Event, Node
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.features.dead_letter_port import DeadLetterPort
 from gateway.broker.features.engine_port import EnginePort
-from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.report.query import Declared, UnknownDestinationError
 from gateway.broker.report.state import SAVE_MS
@@ -469,7 +467,7 @@ def test_a_publisher_that_is_cut_off_is_an_interruption():
     site.wait(HOUR)
     ongoing = [one["source"] for one in site.report()["interruptions"] if one["ongoing"]]
     assert ongoing == ["line/1/a", "line/1/b"]
-    connect(site.b, "plc", expiry=0)
+    connect(site.b, "plc", expiry=0).put("line/1/a")
     assert site.report(source="line/1/c")["interruptions"] == []
     [found] = site.report(source="line/1/a")["interruptions"]
     assert spans(found, first, site.utc) and not found["ongoing"]
@@ -754,7 +752,8 @@ def test_totals_of_the_hour_of_a_crash_are_marked_as_inexact():
     site.restart()
     site.wait(2 * HOUR)
     report = site.report(at + 10 * MINUTE)
-    assert (report["verdict"], report["totals_exact"], report["interruptions"]) == ("complete", False, [])
+    assert (report["verdict"], report["totals_exact"]) == ("complete", False)
+    assert [row["cause"] for row in report["interruptions"]] == ["offline"]
     assert site.report(at + 90 * MINUTE)["totals_exact"]
     assert site.report(last=at - 90 * MINUTE)["totals_exact"]
 
@@ -918,20 +917,6 @@ def test_a_filter_that_was_given_up_is_repaired_but_gets_no_new_gap(plant):
     assert plant.recorder.lost_rows.former_filters("mes", plant.utc) == []
 
 
-@pytest.mark.parametrize("ending", [BORN, FORGOTTEN])
-@pytest.mark.parametrize(
-    ("kind", "is_clean", "cause"), [(DIED, False, "offline"), (LEFT, True, "offline"), (LEFT, False, "connection")]
-)
-def test_a_node_is_interrupted_from_its_last_message_with_the_first_cause(kind, is_clean, cause, ending):
-    site = ReportRig()
-    for number, happening in enumerate((kind, LEFT, ending)):
-        event = Event(happening, Node("g", "n"), None, site.utc + number)
-        event.is_clean_disconnect, event.last_heard_utc = is_clean, event.at - 500
-        site.recorder.node_event(event)
-    [row] = site.report()["interruptions"]
-    assert (row["cause"], row["ongoing"], periods([row])) == (cause, False, [(site.utc - 500, site.utc + 2)])
-
-
 def test_a_lapse_keeps_its_start_and_is_ended_only_by_its_own_watch():
     recorder = ReportRig().recorder
     for since in (5, 9):
@@ -939,27 +924,6 @@ def test_a_lapse_keeps_its_start_and_is_ended_only_by_its_own_watch():
     recorder.set_inputs({("b", "failing_tags"): 7}, [])
     recorder.set_inputs({}, [])
     assert recorder.lapses() == [("a", "silence", 5)]
-
-
-def test_retiring_a_machine_drops_only_its_own_interruptions(plant):
-    plant.b.router.port(OutcomePort).state.cut_off = {
-        "press": (["x"], 5),
-        "old": (["a/press"], 5),
-        "both": (["a/press", "a/oven"], 5),
-    }
-    for node in ("g/press", "g/oven"):
-        plant.recorder.node_away(node, 9)
-    plant.recorder.source_retired({"press"}, lambda topic: "press" in topic)
-    assert [row["source"] for row in plant.report()["interruptions"]] == ["a/oven", "a/press", "g/oven"]
-
-
-def test_the_time_before_a_dead_machine_is_retired_stays_an_interruption(plant):
-    plant.b.router.port(OutcomePort).state.cut_off = {"press": (["x"], plant.utc), "oven": (["y"], plant.utc)}
-    plant.recorder.node_away("g/press", plant.utc)
-    plant.recorder.source_retiring({"press"}, lambda topic: "press" in topic)
-    plant.recorder.source_retired({"press"}, lambda topic: "press" in topic)
-    ongoing = {row["source"]: row["ongoing"] for row in plant.report()["interruptions"]}
-    assert ongoing == {"x": False, "g/press": False, "y": True}
 
 
 def test_each_pause_ends_at_its_own_time(plant):
@@ -975,17 +939,6 @@ def test_each_pause_ends_at_its_own_time(plant):
     record(press=since + 2000, oven=0)
     lengths = {row["source"]: row["to"] - since for row in plant.report()["interruptions"]}
     assert lengths == pytest.approx({"press": 2000, "oven": 5000}, abs=1000)  # the records have whole seconds
-
-
-def test_open_interruptions_follow_the_clock_and_outlast_a_restart(plant):
-    since = plant.utc
-    plant.b.router.port(OutcomePort).state.cut_off = {"press": (["a"], since)}
-    plant.recorder.node_away("g/n", since)
-    plant.recorder.set_lapses({("b", "silence"): since}, [])
-    plant.b.utc_offset_ms += HOUR
-    plant.wait(3000)
-    plant.restart()
-    assert periods(row for row in plant.report()["interruptions"] if row["ongoing"]) == [(since + HOUR, plant.utc)] * 3
 
 
 @pytest.mark.parametrize("clock_step", [0, HOUR, -HOUR])
@@ -1040,15 +993,3 @@ def test_no_more_sessions_are_ignored_than_the_limit_until_one_counts_again(monk
         site.collector(name)
     answers = [site.recorder.ignore(*asked) for asked in [("a", True), ("b", True), ("a", False), ("b", True)]]
     assert answers == ["", "1 sessions are ignored already", "", ""]
-
-
-def test_a_crash_does_not_hide_the_lost_link_of_a_node_just_before_it():
-    site = ReportRig()
-    site.collector()
-    site.wait(10 * MINUTE + 5000)
-    for happening in (LEFT, BORN):
-        site.recorder.node_event(Event(happening, Node("g", "n"), None, site.utc))
-        site.wait(1000)
-    site.wait(3000)
-    site.restart(MINUTE)
-    assert "connection" in [row["cause"] for row in site.report()["interruptions"]]

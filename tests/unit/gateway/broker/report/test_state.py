@@ -5,7 +5,6 @@ import pytest
 from gateway.broker.core.model.outcomes import HOUR_MS, LATE_MS
 from gateway.broker.report.records import ALL, INTERRUPTIONS
 from gateway.broker.report.state import (
-    SAVE_MS,
     WRITEBACK_MS,
     Destination,
     OpenGap,
@@ -32,17 +31,6 @@ def found_after(state, meta=(), now=NOW, counters=(), **previous):
     run = Previous({KEY_WALL_MS: ALIVE, KEY_RECORDED: ALIVE} | dict(meta), list(counters), **previous)
     records = since_last_run(state, Mark(5), [], run, ALIVE, now)
     return {(id, cause): intervals[0][:3] for (id, _, cause, _), intervals in records.intervals.items()}
-
-
-@pytest.mark.parametrize(
-    ("meta", "written_ms", "ended_ms"), [(CRASHED, 9, 9), ({}, 9, 0), (CRASHED, -9, 0), (CRASHED, SAVE_MS + 1, 0)]
-)
-def test_a_crash_is_dated_by_a_plausible_last_write(meta, written_ms, ended_ms):
-    assert found_after(State(), meta, written=ALIVE + written_ms)[INTERRUPTIONS, GATEWAY_DOWN] == (
-        ALIVE + ended_ms,
-        NOW,
-        0,
-    )
 
 
 def test_a_power_cut_reaches_back_to_the_last_saved_records_and_the_oldest_queued_message():

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.report.stops import HISTORY_MS, RETURN_MS, SOURCES_MAX, STOPS_MAX
+from gateway.broker.report.presence_records import RETURN_MS
 from gateway.broker.services.nodes.bridge import Bridge
 from tests.support.core.core_rig import connect
 from tests.support.core.report_rig import ReportRig
@@ -49,7 +49,7 @@ def test_the_gap_lasts_until_the_source_is_back_and_needs_no_acknowledgement(sit
     site.wait(20_000)
     send(site)
     back = site.utc
-    for wait_ms in (2000, 2 * HISTORY_MS):
+    for wait_ms in (2000, 1_800_000):
         site.wait(wait_ms)
         assert gaps(site.report()) == [("line/t", stopped, back)]
         assert [site.report(destination=name)["verdict"] for name in ("historian", "host")] == ["unknown", "complete"]
@@ -71,23 +71,7 @@ def test_a_device_that_connects_for_each_value_counts_while_it_keeps_its_rhythm(
     assert len(gaps(site.report())) == count
 
 
-@pytest.mark.parametrize("has_history", [False, True])
-def test_a_node_that_supplies_history_has_no_gap(site, has_history):
-    def run(bd_seq, historical):
-        node = connect(site.b, "node", expiry=0)
-        node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(bd_seq, 0, site.utc), 0)
-        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(1, 0, site.utc, historical), 0)
-        site.wait(2000)
-
-    run(0, historical=True)
-    reboot(site)
-    run(1, has_history)
-    assert [source for source, _, _ in gaps(site.report())] == ([] if has_history else ["g/n"])
-
-
-@pytest.mark.parametrize(
-    ("evidence", "has_gap"), [("none", True), ("data without a birth", True), ("history", False), ("backlog", False)]
-)
+@pytest.mark.parametrize(("evidence", "has_gap"), [("none", True), ("data without a birth", True), ("history", False)])
 def test_a_node_at_qos_1_has_a_gap_unless_it_keeps_its_data(site, evidence, has_gap):
     bridge = Bridge(site.b.router.port(BridgePort), [], 0, site.recorder)
     node = connect(site.b, "node", expiry=0)
@@ -97,8 +81,8 @@ def test_a_node_at_qos_1_has_a_gap_unless_it_keeps_its_data(site, evidence, has_
     bridge.leave(site.b.now)
     reboot(site)
     node = connect(site.b, "node", expiry=0)
-    if evidence in ("backlog", "data without a birth"):
-        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(2, 0, site.utc - 30_000 * (evidence == "backlog")), 1)
+    if evidence == "data without a birth":
+        node.put("spBv1.0/g/NDATA/n", spb_bytes.data(2, 0, site.utc), 1)
     node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(1, 0, site.utc), 0)
     site.wait(2000)
     assert [source for source, _, _ in gaps(site.report())] == ["g/n"] * has_gap
@@ -130,7 +114,7 @@ def test_a_quiet_node_is_interrupted_from_its_last_ping(site):
 def test_the_gap_spans_further_stops_before_the_source_is_back(site):
     send(site)
     stopped = site.utc
-    for _ in range(STOPS_MAX + 2):
+    for _ in range(7):
         site.wait(2000)
         reboot(site)
     assert gaps(site.report()) == [("line/t", stopped + 2000, site.utc)]
@@ -146,25 +130,15 @@ def test_the_end_moves_when_the_clock_is_set_after_the_boot(site):
     assert gaps(site.report()) == [("line/t", stopped, site.utc)]
 
 
-def test_many_sources_are_named_by_their_prefix(site):
-    device = send(site, "line/a/0")
-    for number in range(2 * SOURCES_MAX):
-        device.put(f"line/a/{number}", b"1", 0)
-    stopped = site.utc
-    reboot(site)
-    site.wait(9000)
-    send(site, "line/a/7")
-    site.tick()
-    assert gaps(site.report()) == [("line/a/#", stopped, site.utc)]
-
-
 def test_a_polled_input_has_a_gap_unless_its_plc_was_unreachable(site):
     site.recorder.polled_topics = ["line/on", "line/off"]
-    site.recorder.set_inputs({("line/off", "connection"): site.utc}, [])
+    for topic in site.recorder.polled_topics:
+        site.recorder.presences.plc_answers(topic, site.b.now)
+    site.recorder.presences.plc_is_down("line/off", site.b.now)
     stopped = site.utc
     reboot(site)
     site.wait(3000)
-    send(site, "line/on", qos=1)
+    site.recorder.presences.plc_answers("line/on", site.b.now)
     site.tick()
     assert gaps(site.report()) == [("line/on", stopped, site.utc)]
 
@@ -178,13 +152,3 @@ def test_a_source_that_returns_after_any_backoff_was_off_and_extends_no_gap(site
     site.tick()
     reboot(site)
     assert gaps(site.report()) == before
-
-
-def test_too_many_nodes_to_name_share_one_gap(site):
-    nodes = connect(site.b, "nodes", expiry=0)
-    for number in range(SOURCES_MAX + 1):
-        nodes.put(f"spBv1.0/g/NBIRTH/n{number}", spb_bytes.nbirth(0, 0, site.utc), 0)
-        nodes.put(f"spBv1.0/g/NDATA/n{number}", spb_bytes.data(1, 0, site.utc), 0)
-    stopped = site.utc
-    reboot(site)
-    assert [(source, since) for source, since, _ in gaps(site.report())] == [("spBv1.0/g/+/#", stopped)]

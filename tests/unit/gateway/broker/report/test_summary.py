@@ -319,7 +319,7 @@ def test_source_with_very_many_topics_gets_the_gaps_of_their_prefix(count, expec
 
 
 def test_destination_lists_only_the_interruptions_of_its_own_topics():
-    stored = stored_with(cut_off={"press": (["line/a", "line/b"], AT), "oven": (["hall/a"], AT)})
+    stored = stored_with(absences=[(topic, None, "connection", AT) for topic in ("line/a", "line/b", "hall/a")])
     rows = summarize(stored, Query(0, destination="historian"))["interruptions"]
     assert [row["source"] for row in rows] == ["line/a", "line/b"]
     assert {(row["from"], row["to"], row["ongoing"]) for row in rows} == {(AT - 1000, NOW + 1000, True)}
@@ -398,7 +398,7 @@ def test_stopped_gateway_shows_its_saved_queue_as_a_backlog_without_a_connection
 
 def test_strict_report_blames_an_interruption_only_on_its_readers_and_its_time():
     mes = Destination(2, "mes", 1, topics=["hall/#"])
-    stored = stored_with(cut_off={"oven": (["hall/a"], AT)}, destinations=[HISTORIAN, mes])
+    stored = stored_with(absences=[("hall/a", None, "connection", AT)], destinations=[HISTORIAN, mes])
     assert [row["verdict"] for row in summarize(stored, Query(0, strict=True))["destinations"]] == [
         "complete",
         "incomplete",

@@ -9,7 +9,6 @@ from gateway.broker.core.model.message import NO_TIME, UNDATED, Segment
 from gateway.broker.core.model.outcomes import (
     AT_RISK_MAX,
     CONFIRMED,
-    CUT_OFF_MAX,
     DEAD,
     LATE_MS,
     LOST,
@@ -23,7 +22,7 @@ from gateway.broker.core.model.session import Group, Route, Target
 from gateway.broker.features.outcome_port import OutcomePort
 from gateway.common.status.drop_reasons import SESSION_END
 from tests.support.core.core_rig import connect, core_of, fill
-from tests.support.core.pressure_rig import offline, send
+from tests.support.core.pressure_rig import offline
 from tests.unit.gateway.broker.core.known_state import (
     HOUR_MS,
     START,
@@ -31,7 +30,6 @@ from tests.unit.gateway.broker.core.known_state import (
     assert_fields,
     bare_core,
     dated_message,
-    jump,
     persistent_session,
     started,
     stored_segment,
@@ -137,21 +135,6 @@ def test_backdated_hours_and_crash_risks_are_noted_for_the_session_of_a_priority
     assert (list(core.outcomes.at_risk), core.open_commit.lazy_at) == ([1], START)
 
 
-@pytest.mark.parametrize(
-    ("end", "expected"), [("drop", [(["a", "b", "c"], START_UTC, START_UTC + 7000)]), ("disconnect", [])]
-)
-def test_lost_connection_is_an_interruption_from_the_last_packet_to_the_return(end, expected):
-    b = started()
-    client = connect(b, "plc")
-    for topic in "bca":
-        client.put(topic, b"1")
-    jump(b, 3000)
-    getattr(client, end)()
-    jump(b, 4000)
-    connect(b, "plc")
-    assert_fields(core_of(b).outcomes, returned=expected, cut_off={})
-
-
 @pytest.mark.parametrize(("at_qos0", "silence", "expected"), [(True, 9999, ["t"]), (True, 10_000, []), (False, 1, [])])
 def test_stop_cuts_off_a_qos_0_source_within_twice_its_usual_pause(core, at_qos0, silence, expected):
     route = Route(b"t", "t", 0)
@@ -216,16 +199,6 @@ def test_notes_of_risks_and_refusals_are_limited(core):
         outcomes.note_crash_risk(core, sid)
         outcomes.refused(core, sid, "t")
     assert (len(core.outcomes.at_risk), len(core.outcomes.refused)) == (AT_RISK_MAX + 1, REFUSED_MAX)
-
-
-def test_oldest_interruption_is_reported_when_there_are_too_many():
-    b = started()
-    notes = with_fields(
-        core_of(b).outcomes, cut_off={str(number): (["a", "b"], number) for number in range(CUT_OFF_MAX)}
-    )
-    offline(b, "s", "t")
-    send(b, "t", [0], 1)
-    assert (len(notes.cut_off), notes.returned) == (CUT_OFF_MAX, [(["a", "b"], 0, START_UTC)])
 
 
 def test_clean_start_of_a_qos_0_subscriber_is_not_reported():

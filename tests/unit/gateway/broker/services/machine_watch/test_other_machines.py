@@ -138,10 +138,10 @@ async def test_an_interruption_ends_when_its_machine_returns_with_another_id(pla
     plant.step()
     first.drop()
     plant.step(MINUTE_MS)
-    assert [row["ongoing"] for row in plant.report()["interruptions"]] == [True]
-    visit(plant, "random-2", "line/oven")
+    assert [row["ongoing"] for row in plant.report(source="line/oven")["interruptions"]] == [True]
+    TimedClient(plant.b, "random-2", 5, clean=True).publish("line/oven", b"1", 0)
     plant.step()
-    assert [row["ongoing"] for row in plant.report()["interruptions"]] == [False]
+    assert [row["ongoing"] for row in plant.report(source="line/oven")["interruptions"]] == [False]
 
 
 async def test_a_plain_broker_raises_nothing(tmp_path):
