@@ -5,8 +5,6 @@ Arrival times are stored as the clock gave them. A later correction of that cloc
 
 import json
 from collections.abc import Callable, Iterable, Sequence
-from heapq import nlargest
-from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from gateway.broker.core.model.arrival_clock import ArrivalClock
@@ -14,6 +12,7 @@ from gateway.broker.core.model.history_record import NEAR_MS
 from gateway.broker.core.model.message import Message
 from gateway.broker.history.frames import DamageError
 from gateway.common.errors import reraised
+from gateway.common.util import periods
 
 type TimeSpan = tuple[int, int]  # the first and the last UTC ms
 
@@ -77,18 +76,7 @@ class BlockEntry(NamedTuple):
 
 def joined(spans: Iterable[TimeSpan]) -> list[TimeSpan]:
     """Cover these spans with a few. The longest pauses stay, so one wrong clock does not cover the time between."""
-    found: list[TimeSpan] = []
-    for first, last in sorted(spans):
-        if found and first <= found[-1][1] + _JOIN_MS:
-            found[-1] = (found[-1][0], max(last, found[-1][1]))
-        else:
-            found.append((first, last))
-    if len(found) <= SPANS_MAX:
-        return found
-    pause_before = {at: found[at][0] - found[at - 1][1] for at in range(1, len(found))}
-    longest = nlargest(SPANS_MAX - 1, pause_before, key=lambda at: pause_before[at])
-    cuts = [0, *sorted(longest), len(found)]
-    return [(found[start][0], found[end - 1][1]) for start, end in pairwise(cuts)]
+    return periods.joined(spans, _JOIN_MS, SPANS_MAX)
 
 
 def spans_of(times: Sequence[int]) -> list[TimeSpan]:

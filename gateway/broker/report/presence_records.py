@@ -52,7 +52,7 @@ class PresenceRecords:
 
     def devices_by_topic(self) -> dict[str, list[str]]:
         by_source = self._presences.by_source
-        return {topic: sorted(filter(None, own)) for topic, own in by_source.items() if "" in own}
+        return {topic: sorted(filter(None, own)) for topic, own in by_source.items() if None not in own}
 
     # What they tell
 

@@ -15,6 +15,7 @@ from gateway.broker.report.traffic_summary import Seen, seen_in
 from gateway.common.installation import audit_log
 from gateway.common.status.resend import ALL_SOURCES
 from gateway.common.util.filter_index import index_of
+from gateway.common.util.periods import divided
 from gateway.common.util.times import parse_time
 from gateway.manage.delivery.stored_report import read_stored
 from gateway.manage.gateway import Gateway
@@ -43,8 +44,8 @@ def offer_for(gateway: Gateway, name: str, queue: str, kept_since: int) -> Offer
         return None
     resends, rows = _resends(gateway, {name, queue}), traffic_rows(gateway)
     for beginning in sorted(beginnings, reverse=True):
-        resent = [resend for resend in resends if resend.at >= beginning.at]
-        parts = _not_resent(kept_since, beginning.at, resent)
+        resent = [(resend.first - 1, resend.last + 1) for resend in resends if resend.at >= beginning.at]
+        parts = divided((kept_since, beginning.at), resent)[1] if kept_since < beginning.at else []
         if lacking := [(first, last) for first, last in parts if beginning.adds_any(seen_in(rows, first, last))]:
             return Offer(queue, lacking[0][0], lacking[-1][1])
     return None
@@ -54,16 +55,6 @@ class _Resend(NamedTuple):
     first: int
     last: int
     at: int
-
-
-def _not_resent(first: int, last: int, resends: list[_Resend]) -> Iterator[tuple[int, int]]:
-    """Yield the parts of a period that no resend has covered."""
-    for resend in sorted(resends):
-        if first < min(resend.first, last):
-            yield first, min(resend.first - 1, last)
-        first = max(first, resend.last + 1)
-    if first < last:
-        yield first, last
 
 
 class _Beginning(NamedTuple):

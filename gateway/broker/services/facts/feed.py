@@ -131,7 +131,8 @@ class Feed:
         return self._gaps_in(recorder, cast(Report, {"gaps": [], "interruptions": interruptions}))
 
     def _gaps_in(self, recorder: Recorder, report: Report) -> set[Gap]:
-        return gaps.gaps_in(report, self._writer, self._context.machine_records(), self._settings())
+        devices = recorder.presences.devices_by_topic()
+        return gaps.gaps_in(report, self._writer, self._context.machine_records(), self._settings(), devices)
 
     async def _read_gaps(self, recorder: Recorder, destination: Destination, query: Query) -> None:
         live = recorder.snapshot()

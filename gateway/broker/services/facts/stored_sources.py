@@ -1,7 +1,7 @@
 """Translate the topics that machines publish into the sources under which a database has their values."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from gateway.broker.machines.records import Records
@@ -55,12 +55,15 @@ def pattern_for(filters: list[str], records: Records, decoded_prefix: str, devic
     return "^(" + "|".join(map(_expression_of, sorted(stored))) + ")$"
 
 
-def names_of(devices: Iterable[str], tags: TopicTags | None) -> str:
-    """Return the prefixes of these devices on a topic, and the names that its tags give to their values, as lines."""
+def names_of(devices: Sequence[str], tags: TopicTags | None) -> str:
+    """Return the prefixes of these devices on a topic, and the names that its tags give to their values, as lines.
+
+    A device that sends a single value has given it its own name.
+    """
     prefixes = tuple(f"{device}/" for device in devices)
     rules = tags.rules.values() if tags else ()
     renamed = {rule.name for rule in rules if rule.address.startswith(prefixes) and not rule.name.startswith(prefixes)}
-    return "\n".join(sorted({*prefixes, *(name.replace(ALL_PARTS, "/") for name in renamed)}))
+    return "\n".join(sorted({*devices, *prefixes, *(name.replace(ALL_PARTS, "/") for name in renamed)}))
 
 
 def as_literal(text: str) -> str:

@@ -7,12 +7,12 @@ from typing import Any, NamedTuple, final
 from gateway.broker.services.base import Context
 from gateway.broker.services.outputs.reach import (
     FORMERS_MAX,
+    PERIODS_MAX,
     REACH_PREFIX,
     ROW_PREFIX,
     Former,
     Period,
     Reach,
-    joined,
     unpack_formers,
     unpack_reach,
 )
@@ -21,6 +21,7 @@ from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status.outputs import FormerWriter
+from gateway.common.util.periods import joined
 
 
 class Move(NamedTuple):
@@ -63,7 +64,7 @@ class Databases:
         formers = [self._formers[id] for id in former_ids if id in self._formers]
         left = self._leave(row.name, record, stored)
         if (recorder := self._context.recorder) is not None:
-            left.writer["lost"] = joined(recorder.lost_rows.recorded(row.client_id))
+            left.writer["lost"] = joined(recorder.lost_rows.recorded(row.client_id), most=PERIODS_MAX)
         reach = self._reaches[row.name] = _new_reach(row, stored.utc)
         if left.reach.database == row.database_id:  # under other tags, in which a resend would double the rows
             return Move(reach, None)

@@ -8,10 +8,10 @@ database inherits it. Times are UTC ms.
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
-from itertools import pairwise
 from typing import Final, final
 
 from gateway.common.status.outputs import FormerWriter
+from gateway.common.util.periods import Period, joined
 
 ROW_PREFIX: Final = "database "  # in the state table
 REACH_PREFIX: Final = ROW_PREFIX + "reach "  # with an output's name
@@ -19,8 +19,6 @@ FORMER_PREFIX: Final = ROW_PREFIX + "former "  # with the id of its progress mar
 FORMERS_MAX: Final = 16  # beyond it, the one that has left first is forgotten
 TOPICS_MAX: Final = 256  # beyond it, the filters that ended first are forgotten
 PERIODS_MAX: Final = 256  # beyond it, the closest periods are joined
-
-type Period = tuple[int, int]
 
 
 @final
@@ -42,7 +40,7 @@ class Reach:
         return is_older
 
     def add_current_values(self, periods: Iterable[Period]) -> None:
-        self.current_values = joined([*self.current_values, *periods])
+        self.current_values = joined([*self.current_values, *periods], most=PERIODS_MAX)
 
     def add_former_filters(self, filters: Iterable[tuple[str, int]]) -> None:
         ends = sorted([*self.former_filters.items(), *filters], key=lambda entry: entry[1])
@@ -104,16 +102,3 @@ def _reach_of(document: Mapping[str, object]) -> Reach:
 
 def _packed(document: object) -> bytes:
     return json.dumps(document, separators=(",", ":")).encode()
-
-
-def joined(periods: list[Period]) -> list[Period]:
-    periods = sorted(set(periods))
-    pauses = sorted(later[0] - earlier[1] for earlier, later in pairwise(periods))
-    longest_joined = max(pauses[-PERIODS_MAX], 0) if len(pauses) >= PERIODS_MAX else 0
-    joined = periods[:1]
-    for first, last in periods[1:]:
-        if first - joined[-1][1] <= longest_joined:
-            joined[-1] = (joined[-1][0], max(joined[-1][1], last))
-        else:
-            joined.append((first, last))
-    return joined

@@ -7,10 +7,11 @@ from typing import Final, cast, final
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context
-from gateway.broker.services.outputs.reach import Former, Period, Reach
+from gateway.broker.services.outputs.reach import Former, Reach
 from gateway.broker.services.outputs.record import Loss, OutputRecord
 from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
+from gateway.common.util.periods import Period
 from gateway.common.util.safe_csv import utc_text
 lazy from gateway.broker.services.resend.job import ResendJob
 lazy from gateway.broker.services.resend.service import Resends
