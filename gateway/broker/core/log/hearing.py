@@ -77,9 +77,6 @@ def of_node(core: Core, connection: Connection, route: Route, source: NodeTopic,
     presence = presence_of(core, route, utc)
     if presence is None:
         return
-    if presence.node is not None:
-        presences.hear(presence.node, carrier, utc, utc)
-        presence.node.arrived = utc
     presences.hear(presence, carrier, utc, utc)
     presence.arrived = utc
     if is_live and source.kind <= DBIRTH:

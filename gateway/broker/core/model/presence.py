@@ -101,6 +101,7 @@ class Presence:
         self.silence_ms: i64 = 0  # as declared
         self.rhythm = Rhythm()
         self.carrier: Carrier | None = None
+        self.has_stayed: bool = False  # the carrier before that was no mere visit
         self.since = since  # its first reading
         self.settled = since  # before this time, it was known, or has an interruption
         self.ended_by: str = ""  # since ``settled``, it is unknown for this cause
@@ -118,7 +119,7 @@ class Presence:
 
     def hold_ms(self) -> i64:
         carrier = self.carrier
-        is_sleeper = self.may_hold and (carrier is None or carrier.is_visit())
+        is_sleeper = self.may_hold and not self.has_stayed and (carrier is None or carrier.is_visit())
         if not (self.is_paced() or is_sleeper):
             return 0
         return self.silence_ms or (max(PAUSES * self.rhythm.pause, HOLD_MS_MIN) if self.rhythm.pause else 0)
@@ -217,14 +218,19 @@ class Presences:
 
     def hear(self, presence: Presence, carrier: Carrier, time: i64, utc: i64) -> None:
         """Take a message whose first new reading has this time."""
-        is_first = presence.carrier is None and not presence.ended_by
-        if not is_first and not (carrier is presence.carrier and presence.is_carried()):
+        former, node = presence.carrier, presence.node
+        if node is not None:
+            self.hear(node, carrier, utc, utc)
+            node.arrived = utc
+        is_first = former is None and not presence.ended_by
+        if not is_first and not (carrier is former and presence.is_carried()):
             is_due = utc - time <= PROMPT_MS or not (presence.ended_by or presence.is_overdue(utc))
             hold_ms = 0 if presence.ended_by else presence.hold_ms()
             has_held = is_due and hold_ms > 0 and time <= max(presence.stated_at, presence.settled) + hold_ms
             if not has_held:
                 self._interrupt(presence, max(time, self.started) if is_due else utc)
-        presence.carrier = carrier
+        if carrier is not former:
+            presence.carrier, presence.has_stayed = carrier, former is not None and not former.is_visit()
 
     def read(self, presence: Presence, carrier: Carrier, own_time: i64, utc: i64) -> bool:
         """Take a source's newest reading, and tell whether it has kept the pace. One that is sent again counts now."""

@@ -128,6 +128,14 @@ def test_a_sleeper_holds_for_three_pauses_or_for_its_declared_silence(site, sile
     assert len(site.holes()) == (1 if silence_ms else 2)  # it has been unknown until its pace was learnt
 
 
+def test_a_device_that_dies_just_after_its_reconnect_is_no_sleeper(site):
+    site.recorder.presences.declare({"#": 900_000})
+    site.run(site.device(), 1, pause_ms=20_000)
+    last = site.run(press := site.device(), 1)
+    press.drop()
+    assert site.holes()[-1][2] is None and site.holes()[-1][1] <= last
+
+
 @pytest.mark.parametrize("field", ["device_id", "meter_id"])
 def test_each_device_of_a_topic_has_its_own_presence(site, field):
     lathes = {name: site.device(name) for name in "ab"}
