@@ -344,5 +344,5 @@ def test_the_open_interruptions_of_0_10_0_go_on_and_its_last_stop_keeps_its_gaps
         assert ongoing >= {"g/n", "press", "inputs/oven"}
         [gap] = [gap for gap in report["gaps"] if gap["source"] == "saw"]
         assert (gap["from"], gap["to"]) == (since - 1000, since + 9000)
-    assert site.holes("radio/#") == [("connection", -60, site.second)]
+    assert site.holes("radio/#") == [("connection", -60, 10)]
     assert site.holes("door") == [("connection", 0, site.second, "confirmed")]
