@@ -209,7 +209,7 @@ def test_second_hub_under_the_prefix_of_a_dead_hub_is_not_its_return_after_a_cra
         assert interrupted(restarted) == {"radio/#"}
 
 
-def test_only_the_absence_of_a_node_ends_with_a_birth(gateway, database):
+def test_a_birth_and_a_whole_message_confirm_their_sources_after_a_restart(gateway, database):
     def connect(to):
         sending(to, "oven", ["hall/oven"])
         birth = spb.nbirth(0, 0, to.machine.utc_ms, spb.metric("x", 1, 1))
@@ -222,7 +222,7 @@ def test_only_the_absence_of_a_node_ends_with_a_birth(gateway, database):
     with started_after_a_stop(gateway) as restarted:
         connect(restarted)
     assert {gap.topic for gap in gaps_in(database)} == {"#", "hall/oven", "hall/press"}
-    assert {gap.topic for gap in gaps_in(database) if gap.ends_with_birth} == {"hall/press"}
+    assert {gap.topic for gap in gaps_in(database) if gap.ends_with_birth} == {"hall/press", "hall/oven"}
 
 
 def started_after_a_stop(gateway):

@@ -27,7 +27,7 @@ LIMITS: Final = (
     _entries("broker.core.model.client_history.CLIENTS_MAX", 16),
     _entries("broker.core.model.client_history.NAMES_MAX", 16),
     _entries("broker.core.model.refusals.ENTRIES_MAX", 3),
-    _entries("broker.core.model.outcomes.CUT_OFF_MAX", 20),
+    _entries("broker.core.model.presence.SOURCES_MAX", 200),
     _entries("broker.net.throttle.KEYS_MAX", 4),
     Limit("broker.features.conversion.metric_naming.DEFINITIONS_BYTES_MAX", 8000, 3),
     Limit("broker.features.conversion.metric_naming.METRIC_KEYS_BYTES_MAX", 3000, 3),

@@ -36,7 +36,7 @@ KIND_TESTS = {
 FEATURE_USERS = {
     "client/declared.py": "leaves the queues of collectors behind an engine as they are",
     "client/mapped_nodes.py": "keeps a mapped node from a receiver of its plain values",
-    "log/interruptions.py": "tells the report of the publishers that are cut off",
+    "log/hearing.py": "tells the record of presence of births and deaths",
     "inbound/publish.py": "leaves the ties of Sparkplug to its ingest",
     "log/quota_shares.py": "leaves superseded births out of their share",
     "log/shared_commits.py": "shares no commits while an engine is on",

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-LINES_MAX = 35_600
+LINES_MAX = 35_900
 ROOT = Path(__file__).parents[5]
 LIST_MODULES = """
 import json, sys

@@ -41,7 +41,7 @@ def test_the_interruption_of_a_machine_lasts_until_it_gets_a_used_meter(tmp_path
         time.sleep(70)
         rows = plant.call(sources.show, "old")["interruptions"]
         (hole,) = [row for row in rows if row["source"].startswith("plant/old")]
-        assert not hole["ongoing"] and 160_000 <= hole["to"] - hole["from"] <= 190_000
+        assert not hole["ongoing"] and 130_000 <= hole["to"] - hole["from"] <= 160_000
         assert shown(plant, "old") == [("plant/old/total", "6")]
 
 

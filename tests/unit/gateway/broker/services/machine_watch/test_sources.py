@@ -42,7 +42,7 @@ class Watched(ReportRig):
         return [one for one in self.report()["interruptions"] if one["cause"] in ("silence", "no_destination")]
 
 
-def test_silence_lasts_from_the_last_message_to_the_next_also_across_a_restart():
+def test_silence_lasts_from_its_expiry_to_the_next_message_also_across_a_restart():
     site = Watched(PRESS)
     site.collector()
     last = site.put("line/press/count", qos=0)
@@ -57,7 +57,7 @@ def test_silence_lasts_from_the_last_message_to_the_next_also_across_a_restart()
     assert site.watch.has_news(site.b.now)
     assert site.alarms() == set()
     (lapse,) = site.lapses()
-    assert (lapse["from"], lapse["to"], lapse["ongoing"]) == (last - 1000, back + 1000, False)
+    assert (lapse["from"], lapse["to"], lapse["ongoing"]) == (last + 10_000 - 1000, back + 1000, False)
     assert site.report(back - 5000, last=back - 4000, strict=True)["verdict"] == "incomplete"
 
 
