@@ -1,9 +1,10 @@
 """The core's interface for ending series: what is known of their last values, and the messages that end them."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final, final
 
 from gateway.broker.core.log.group_commit import pack_targets
+from gateway.broker.core.log.hearing import stored_source
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import SYNCHRONISED, UNSYNCHRONISED, Message
 from gateway.broker.core.model.node_lives import Life
@@ -70,32 +71,23 @@ class SeriesPort:
             return []
         return [*arrays.take_vanished(), *self._core.lives.take()]
 
-    def absent_nodes(self, away_since: Callable[[str], int]) -> list[Life]:
-        """Return a death for each node whose birth is from an earlier run, unless it sends data."""
-        deaths: list[Life] = []
-        for node in self._core.nodes.by_key.values():
-            births = current_births(node, None)
-            if births and not node.is_born_in_this_run and not node.is_online():
-                utc_ms = away_since(node.key)
-                lead_ms = node.birth_timestamp - births[0].birth.ingested_utc
-                node.note_clock_hints(stored_hints(self._core, node))
-                node_ms = self._core.converter.node_time(node, utc_ms + lead_ms) if node.birth_timestamp > 0 else 0
-                topic = f"{SPARKPLUG}{node.group}/NDEATH/{node.edge}"
-                deaths.append(death_of(self._core, node, topic, births, utc_ms, node_ms))
-        return deaths
+    def source_of(self, topic: str) -> str:
+        """Return the name that the record of presence has for a topic's values."""
+        return stored_source(self._core, topic)[0]
 
-    def left_out_devices(self, birth_topic: str, epoch: int, utc_ms: int, node_ms: int) -> list[Life]:
-        """Return a death for each device that has sent nothing live since a birth of its node."""
-        source = self._core.nodes.sources.get(birth_topic)
-        if source is None or source.node.mapped:
-            return []
-        node = source.node
-        deaths: list[Life] = []
-        for device, own in node.birth_sources.items():
-            has_earlier_birth = len(own.births) > 0 and own.births[-1].ingested_utc <= utc_ms
-            if device and has_earlier_birth and int(own.heard_in) < epoch:
-                topic = f"{SPARKPLUG}{node.group}/DDEATH/{node.edge}/{device}"
-                deaths.append(death_of(self._core, node, topic, current_births(node, device), utc_ms, node_ms))
+    def absent_nodes(self, away_since: Mapping[tuple[str, str | None], int]) -> list[Life]:
+        """Return a death for each of these nodes and devices, which are named as in the record of presence."""
+        core, deaths = self._core, list[Life]()
+        for node in core.nodes.by_key.values():
+            for device, source in node.birth_sources.items():
+                utc_ms = away_since.get(stored_source(core, source.topic.replace("BIRTH/", "DATA/", 1)))
+                births = current_births(node, device or None) if utc_ms else []
+                if utc_ms and births:
+                    lead_ms = node.birth_timestamp - births[0].birth.ingested_utc
+                    node.note_clock_hints(stored_hints(core, node))
+                    node_ms = core.converter.node_time(node, utc_ms + lead_ms) if node.birth_timestamp > 0 else 0
+                    topic = source.topic.replace("BIRTH/", "DEATH/", 1)
+                    deaths.append(death_of(core, node, topic, births, utc_ms, node_ms))
         return deaths
 
     def uplinks_to_gateways(self) -> list[str]:

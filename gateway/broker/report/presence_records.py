@@ -24,10 +24,10 @@ RETURN_MS: Final = 130_000  # Paho's longest backoff is 120 s; a source that tak
 
 @final
 class PresenceRecords:
-    """``on_note`` gets each note as it is recorded."""
+    """The ``listeners`` get each note as it is recorded."""
 
     def __init__(self, ledger: Ledger) -> None:
-        self.on_note: Callable[[Note], None] = lambda note: None
+        self.listeners: list[Callable[[Note], None]] = []
         self._ledger, self._row = ledger, ledger.stored_presence
         self._presences = ledger.port.presences
         self._cut_off = set(ledger.state.stopped_sources)  # the last stop has cost them messages
@@ -93,7 +93,8 @@ class PresenceRecords:
     def collect(self) -> None:
         for note in self._presences.take_notes():
             self._record(note)
-            self.on_note(note)
+            for listener in self.listeners:
+                listener(note)
             if note.source in self._cut_off and note.cause == CONNECTION:
                 self._prolong_gap(note.source, note.last)
                 self._cut_off.remove(note.source)

@@ -3,10 +3,14 @@
 import json
 import struct
 import time
+import zlib
 
 import pytest
 
-from gateway.broker.services.series.deaths import RETURN_MS
+from gateway.broker.history.keeper import Keeper
+from gateway.broker.report.presence_records import RETURN_MS
+from gateway.broker.services.series.lost_sources import UNKNOWN_MS
+from gateway.broker.services.series.state import Ended, State
 from sparkplug.datatypes import DataType
 from sparkplug.sparkplug_b_pb2 import Payload
 from tests.support.aged import life
@@ -128,11 +132,11 @@ def test_a_device_that_a_rebirth_leaves_out_is_ended(plant, lead_ms):
     robot.send("NBIRTH", bdSeq=robot.session, Speed=2)
     robot.send("DBIRTH", "Reborn", Reborn=2)
     robot.send("DDATA", "Sending", Sending=2)
-    time.sleep(2 * RETURN_MS / 1000)
+    time.sleep(2 * UNKNOWN_MS / 1000)
     assert [values(plant, name) for name in ("Speed", "Reborn", "Sending")] == [[1, 2]] * 3
     assert values(plant, "Gone") == [1, None]
     robot.send("NBIRTH", bdSeq=robot.session, Speed=3)
-    time.sleep(2 * RETURN_MS / 1000)
+    time.sleep(2 * UNKNOWN_MS / 1000)
     robot.send("DBIRTH", "Gone", Gone=3)
     assert values(plant, "Gone") == [1, None, 3]
 
@@ -145,7 +149,7 @@ def test_the_clock_of_a_device_does_not_decide_whether_a_rebirth_has_left_it_out
         robot.send("DBIRTH", device, age_ms=age_ms, **{device: 1})
     robot.send("NBIRTH", bdSeq=robot.session, Speed=2)
     robot.send("DDATA", "Sending", age_ms=age_ms, Sending=2)
-    time.sleep(2 * RETURN_MS / 1000)
+    time.sleep(2 * UNKNOWN_MS / 1000)
     assert [values(plant, name) for name in ("Sending", "Gone")] == [[1, 2], [1, None]]
 
 
@@ -167,7 +171,7 @@ def test_a_device_that_announces_its_metrics_in_several_births_gets_no_null(plan
     robot.send("DBIRTH", "arm", Angle=1)
     robot.send("DBIRTH", "arm", Force=1)
     robot.send("DDATA", "arm", Angle=2)
-    time.sleep(2 * RETURN_MS / 1000)
+    time.sleep(2 * UNKNOWN_MS / 1000)
     assert [values(plant, name) for name in ("Angle", "Force")] == [[1, 2], [1]]
 
 
@@ -178,7 +182,7 @@ def test_frequent_rebirths_end_only_the_device_that_they_leave_out(plant):
     for number in range(5):
         robot.send("NBIRTH", bdSeq=robot.session, Speed=2)
         robot.send("DBIRTH", "Reborn", Reborn=number)
-        time.sleep(RETURN_MS / 1000 - 7)  # the next birth of the node comes just before its devices are due
+        time.sleep(UNKNOWN_MS / 1000 - 7)  # the next birth of the node comes just before its devices are due
     assert [values(plant, name) for name in ("Reborn", "Gone")] == [list(range(5)), [1, None]]
 
 
@@ -197,8 +201,8 @@ def test_a_removed_mapping_ends_no_series_that_the_database_never_had(plant, is_
         plant.restart(lambda: settings.write_text(without_mapping))
     else:
         plant.gateway.run("mapping remove meters")
-    time.sleep(2 * RETURN_MS / 1000)
-    assert values(plant, "kwh") == [1, 2]
+    time.sleep(2 * UNKNOWN_MS / 1000)
+    assert {series for series, _, _ in plant.tables["db"].values("kwh")} == {"plant/a"}
     for _ in range(2):
         interruptions = plant.gateway.json("report")["interruptions"]
         assert [row for row in interruptions if row["ongoing"] and row["source"] == "plant/meters"] == []
@@ -293,11 +297,11 @@ def test_a_restart_ends_only_a_node_that_does_not_return(plant, returns, monkeyp
     time.sleep(10)
     if returns:
         robot.connect(Speed=2)
-    time.sleep(RETURN_MS / 1000 + 5)
+    time.sleep(RETURN_MS / 1000 + 10)
     assert values(plant, "Speed") == [1, 2 if returns else None]
     if not returns:
         plant.restart()
-        time.sleep(RETURN_MS / 1000 + 5)
+        time.sleep(RETURN_MS / 1000 + 10)
         assert values(plant, "Speed") == [1, None]
 
 
@@ -309,25 +313,24 @@ def test_an_expired_silence_ends_the_series_once_and_a_buffer_lies_after_the_end
     expect_oven(plant)
     first = now(plant)
     plant.send("plant/oven/temp", {"timestamp": first, "temp": 1})
-    plant.send("plant/other", {"rpm": 1})
     time.sleep(40)
     assert values(plant, "temp") == [1]
     time.sleep(60)
     plant.restart()
-    time.sleep(120)
+    time.sleep(150)
     assert values(plant, "temp") == [1, None]
-    for temp, at in ((2, first + 10_000), (3, first + 150_000), (4, now(plant))):
+    for temp, at in ((2, first + 70_000), (3, first + 150_000), (4, now(plant))):
         plant.send("plant/oven/temp", {"timestamp": at, "temp": temp})
     time.sleep(30)
-    assert (values(plant, "temp"), values(plant, "rpm")) == ([1, None, 2, 3, 4], [1])
+    assert values(plant, "temp") == [1, None, 2, 3, 4]
 
 
-@pytest.mark.parametrize(("age_ms", "rows"), [(0, [180, None, 180]), (HOUR_MS, [170, 180, None, 180])])
-def test_a_message_that_is_dated_before_the_end_leaves_no_bad_last_value(plant, age_ms, rows):
+@pytest.mark.parametrize(("age_ms", "rows"), [(0, [180, None, 180]), (HOUR_MS, [170, 180, None])])
+def test_a_restated_value_makes_its_series_good_again_and_an_older_reading_does_not(plant, age_ms, rows):
     expect_oven(plant)
     changed_at = now(plant)
     plant.send("plant/oven/setpoint", {"timestamp": changed_at, "setpoint": 180})
-    time.sleep(100)
+    time.sleep(150)
     for _ in range(5):
         plant.send("plant/oven/setpoint", {"timestamp": changed_at - age_ms, "setpoint": 170 if age_ms else 180})
     assert values(plant, "setpoint") == rows
@@ -338,7 +341,7 @@ def test_a_machine_that_returns_with_one_heartbeat_ends_again(plant):
     heartbeat = {"timestamp": now(plant), "setpoint": 180}
     for _ in range(2):
         plant.send("plant/oven/setpoint", heartbeat)
-        time.sleep(100)
+        time.sleep(150)
     assert values(plant, "setpoint") == [180, None, 180, None]
 
 
@@ -351,3 +354,104 @@ def test_a_changed_tag_begins_with_the_newest_reading_and_not_with_a_late_buffer
         time.sleep(6)
     plant.run("source tags oven --set temp,name=Heat")
     assert values(plant, "Heat") == [200]
+
+
+def send_each_second(plant, wire, seconds, topic="plant/oven/data", **values):
+    for _ in range(seconds):
+        wire.publish_done(topic, json.dumps({"timestamp": now(plant), **values}).encode())
+        time.sleep(1)
+
+
+def test_a_device_without_a_declared_silence_ends_after_a_minute_at_its_first_missing_reading(plant):
+    oven = plant.gateway.wire("oven")
+    send_each_second(plant, oven, 70, temp=1)
+    oven.close()
+    time.sleep(55)
+    assert None not in values(plant, "temp")
+    time.sleep(15)
+    assert values(plant, "temp") == [1] * 70 + [None]
+    *_, last_ms, end_ms = sorted(ns // 10**6 for *_, ns in plant.tables["db"].stored)
+    assert end_ms - last_ms == pytest.approx(1000, abs=100)
+
+
+def test_a_will_stays_the_last_value(plant):
+    oven = plant.gateway.wire("oven", will=mqtt.Will("plant/oven", b'{"state": "offline"}', 1, False))
+    oven.publish_done("plant/oven", b'{"state": "online", "temp": 1}')
+    time.sleep(30)
+    oven.close()
+    time.sleep(120)
+    assert (values(plant, "state"), values(plant, "temp")) == (["online", "offline"], [1, None])
+
+
+def test_only_the_lost_device_of_a_shared_topic_ends(plant):
+    wires = {name: plant.gateway.wire(name) for name in ("a", "b")}
+    for second in range(160):
+        if second == 60:
+            wires.pop("a").close()
+        for name, wire in wires.items():
+            wire.publish_done("plant/meters", json.dumps({"device_id": name, "volts": 230}).encode())
+        time.sleep(1)
+    assert (values(plant, "a/volts")[-2:], None in values(plant, "b/volts")) == ([230, None], False)
+
+
+def test_a_node_that_leaves_without_a_death_is_ended(plant):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    robot.wire.disconnect()
+    time.sleep(2 * UNKNOWN_MS / 1000)
+    robot.connect(age_ms=HOUR_MS, Speed=1)
+    assert values(plant, "Speed")[-2:] == [None, 1]
+
+
+@pytest.mark.parametrize(("kept_from_s", "nulls"), [(0, 0), (100, 1)])
+def test_a_buffer_that_covers_the_time_of_an_end_takes_it_back(plant, kept_from_s, nulls):
+    oven = plant.gateway.wire("oven")
+    send_each_second(plant, oven, 10, temp=1)
+    oven.close()
+    left_at = now(plant)
+    time.sleep(200)
+    assert values(plant, "temp")[-1] is None
+    oven = plant.gateway.wire("oven")
+    for at in range(left_at + 1000 * kept_from_s, now(plant), 1000):
+        oven.publish_done("plant/oven/data", json.dumps({"timestamp": at, "temp": 2}).encode())
+    send_each_second(plant, oven, 80, temp=3)
+    stored = values(plant, "temp")
+    assert (stored.count(None), stored.count(1)) == (nulls, 10)
+    assert sorted(filter(None, stored)) == list(filter(None, stored))
+
+
+def test_a_nodes_history_takes_back_the_ends_of_the_metrics_that_go_on(plant):
+    robot = Node(plant)
+    robot.connect(Speed=0, Mode=1, Spare=1)
+    robot.send("NDATA", Mode=2)
+    for _ in range(8):
+        robot.send("NDATA", Speed=1)
+    robot.wire.close()
+    time.sleep(90)
+    robot.pause_s = 0
+    robot.connect(Speed=3, Mode=2)
+    for age_ms in range(90_000, 0, -3000):
+        robot.send("NDATA", age_ms=age_ms, is_historical=True, Speed=2)
+    robot.pause_s = 3
+    for _ in range(25):
+        robot.send("NDATA", Speed=3)
+    assert None not in values(plant, "Speed")
+    assert (values(plant, "Mode"), values(plant, "Spare")) == ([1, 2, 2, 2], [1, None])
+
+
+def test_a_script_that_sends_now_and_then_costs_no_flush_of_the_history(plant, monkeypatch):
+    flushes = []
+    monkeypatch.setattr(Keeper, "flush", flushes.append)
+    for pause_s in (100, 400, 200):
+        script = plant.gateway.wire("script")
+        script.publish_done("plant/tank", json.dumps({"level": pause_s}).encode())
+        script.disconnect()
+        time.sleep(pause_s)
+    assert (values(plant, "level"), flushes) == ([100, None, 400, None, 200, None], [])
+
+
+def test_the_silences_of_0_10_0_move_to_rows_of_their_own():
+    silence = {"filters": ["a/#"], "heard_at": 5000, "has_ends": True, "end_times": {"a/b": 5001}, "looks": 0}
+    rows = State({"series silences": zlib.compress(json.dumps({"oven": silence}).encode())}).take_rows([])
+    assert rows.pop("series silences") is None
+    assert State(rows).ended == {("a/b", None): Ended(0, 5001, 6000)}

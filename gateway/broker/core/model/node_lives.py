@@ -18,7 +18,6 @@ class Life:
         self.utc_ms = utc_ms  # when the node was born, or was last known to live
         self.node_ms = node_ms  # the same by the node's clock, once that is corrected; 0 = it sends no times
         self.hints: bytes = b""  # that correct the times of its births
-        self.epoch: int = 0  # of the node, at a birth
         self.outdated_times: list[int] = []  # a birth has dated metrics so, although their series have later rows
         self.last_rows: dict[str, int] = {}  # at a death, the latest time of a value for each birth's topic; 0 = none
         self.next_births: dict[str, Life] = {}  # likewise, the birth that has followed while the death was waiting

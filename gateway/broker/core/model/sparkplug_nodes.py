@@ -523,7 +523,6 @@ class NodeTopic:
         self.late_births: list[Birth] = []  # likewise, those that arrived late and name only a backlog
         self.born_by: str = ""  # the client id of the last birth on this topic; "" = unknown
         self.born_in: i64 = -1  # the node's epoch at that birth
-        self.heard_in: i64 = -1  # likewise, at the last live message of its device
         self.qos0: i64 = 0
         self.qos1: i64 = 0
         self.qos2: i64 = 0

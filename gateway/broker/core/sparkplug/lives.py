@@ -17,9 +17,6 @@ _PROMPT_MS: Final = 250  # a connection is taken to have lived for so long after
 
 def note(core: Core, connection: Connection | None, source: NodeTopic, payload: bytes, now: i64) -> None:
     """Take a client's live message, whose fields are in ``core.nodes.scan``. ``connection`` is None for a will."""
-    birth_source = source.node.birth_sources.get(source.device) if source.device else None
-    if birth_source is not None:
-        birth_source.heard_in = source.node.epoch
     if source.kind <= DBIRTH:
         _note_birth(core, source, payload, now)
     elif source.kind >= NDEATH:
@@ -32,7 +29,6 @@ def _note_birth(core: Core, source: NodeTopic, payload: bytes, now: i64) -> None
     births.append(KnownBirth(source.topic, Birth(core.log.next_offset, utc_ms, payload), False))
     life = Life(source.topic, True, births, utc_ms, core.converter.node_time(source.node, core.nodes.scan.timestamp))
     life.hints = source.node.clock_hints
-    life.epoch = int(source.node.epoch)
     core.lives.add(life)
 
 

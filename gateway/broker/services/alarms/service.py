@@ -362,7 +362,6 @@ class Alarms(Service):
             yield from self._sources.prepare(now)
             yield
             found += self._sources.check(now, self._added, self._pauses)
-            self.context.note_silences(self._sources.silences())
             yield
         self._read_samples()
         yield

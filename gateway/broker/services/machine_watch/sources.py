@@ -56,7 +56,6 @@ class SourceWatch:
             rule for rule in rules if own[rule.name] and (rule.silence or rule.name.startswith(USER_PREFIX))
         ]
         self._silent: set[str] = set()  # by name
-        self._expired: dict[str, int] = {}  # by name: the last message of each that has been silent since
         silences_ms = {rule.filter: 1000 * rule.silence for rule in rules}
         for filter, cause, since in recorder.lapses():
             if cause == SILENCE and filter in self._heard:
@@ -210,17 +209,6 @@ class SourceWatch:
     def _newly_silent(self, silent: list[SourceRule]) -> list[SourceRule]:
         """A PLC stays known while it answers, whatever it publishes."""
         return [rule for rule in silent if rule.name not in self._silent and not rule.name.startswith(USER_PREFIX)]
-
-    def silences(self) -> dict[str, tuple[list[str], int]]:
-        """Return by name the filters and the last message, in UTC ms, of each source whose silence has expired.
-
-        Such a source stays in the result until it sends, also outside its working hours. An input ends its own series.
-        """
-        heard, offset_ms = self._heard, self._recorder.offset_ms()
-        rules = [rule for rule in self._rules if not rule.name.startswith(USER_PREFIX)]
-        expired = [one for one in rules if one.name in self._silent or self._expired.get(one.name) == heard[one.filter]]
-        self._expired = {rule.name: heard[rule.filter] for rule in expired}
-        return {rule.name: (rule.filters, heard[rule.filter] + offset_ms) for rule in expired}
 
     def _hear_successors(self, added: AddedSources, now: int) -> None:
         """A source is not silent while its login sends on the topics that have replaced its own."""

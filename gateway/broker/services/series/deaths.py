@@ -1,29 +1,27 @@
 """End the series of a Sparkplug node or device at its death, and take them up again at its birth.
 
-The time of each end is stored until the next birth. A node that the gateway's own restart has cut off is ended only if
-it does not return, so a restart adds no row. Likewise, a device is ended if it does not follow its node's new birth.
+The time of each end is stored until the next birth. ``lost_sources`` adds the deaths of the nodes and devices that
+stay away without one.
 """
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, NamedTuple, final
 
 from gateway.broker.core.model.node_lives import WAITING_MAX, Life
 from gateway.broker.features.conversion.array_elements import Vanished
 from gateway.broker.features.series_port import SeriesPort
-from gateway.broker.machines.sources import node_of
 from gateway.broker.services.base import Context
 from gateway.common.base.value_options import SourceOptions
 from gateway.common.util.threads import in_thread
 from gateway.values.model import Value
-lazy from gateway.broker.services.series.end_messages import EndMessage, messages_for_ends  # these load protobuf
+lazy from gateway.broker.services.series.end_messages import End, EndMessage, messages_for_ends  # these load protobuf
 lazy from gateway.broker.services.series.first_rows import messages_for_first_rows
 lazy from gateway.broker.services.series.life_rows import ending_of, ends_of_elements, rows_at_birth
 
 ROW_PREFIX: Final = "dead "  # followed by the topic of a birth; the row has the time of its end
-RETURN_MS: Final = 60_000  # that a node has after the gateway's start, and a device after its node's birth
 QUICK_RETURN_S: Final = 0.5  # an end waits so long, since a birth that follows at once may be dated before it
 FINISH_S: Final = 3 * QUICK_RETURN_S  # that a stop gives the ends that wait
 
@@ -31,14 +29,6 @@ FINISH_S: Final = 3 * QUICK_RETURN_S  # that a stop gives the ends that wait
 class _Death(NamedTuple):
     life: Life
     arrays: dict[str, dict[str, list[Value]]]  # the last elements of its arrays, by birth's topic and by metric
-
-
-class _NodeBirth(NamedTuple):
-    topic: str
-    epoch: int
-    utc_ms: int
-    node_ms: int
-    devices_due_at: int  # monotonic ms
 
 
 def _note_returns(waiting: Iterable[Life | _Death | Vanished]) -> None:
@@ -64,20 +54,12 @@ class Deaths:
         self._ended_at = {key.removeprefix(ROW_PREFIX): int(data) for key, data in rows.items() if data.isdigit()}
         self._waiting: deque[Life | _Death | Vanished] = deque(maxlen=WAITING_MAX)  # each Life is a birth
         self._task: asyncio.Task[None] | None = None
-        self._return_by = context.turn.now() + RETURN_MS  # 0 once it has passed
         self._is_stopping = False
-        self._node_births: deque[_NodeBirth] = deque(maxlen=WAITING_MAX)
+        self.on_ends: Callable[[list[End]], None] = lambda ends: None  # of a node, whose buffer may fill their time
+        for topic in [topic for topic in self._ended_at if not self._port.has_birth(topic)]:
+            self._note(topic, 0)
 
-    def run(self) -> None:
-        news = self._port.take_lives()
-        if news:
-            self._note_node_births(news)
-        while self._node_births and self._context.turn.now() >= self._node_births[0].devices_due_at:
-            born = self._node_births.popleft()
-            news += self._port.left_out_devices(born.topic, born.epoch, born.utc_ms, born.node_ms)
-        if self._return_by and self._context.turn.now() >= self._return_by:
-            self._return_by = 0
-            news += self._absent_nodes()
+    def take(self, news: Sequence[Life | Vanished]) -> None:
         if news and not self._context.held and not self._is_stopping:
             self._waiting.extend(map(self._with_arrays, news))
             if self._task is None or self._task.done():
@@ -97,22 +79,6 @@ class Deaths:
         if isinstance(news, Vanished) or news.is_birth:
             return news
         return _Death(news, {birth.topic: self._port.array_elements(birth.topic) for birth in news.births})
-
-    def _note_node_births(self, news: list[Life | Vanished]) -> None:
-        due_at = self._context.turn.now() + RETURN_MS
-        for life in news:
-            if isinstance(life, Life) and life.is_birth and life.births[-1].of_node:
-                self._node_births.append(_NodeBirth(life.topic, life.epoch, life.utc_ms, life.node_ms, due_at))
-
-    def _absent_nodes(self) -> list[Life]:
-        """Return a death for each node that has not returned since the start, and forget the nodes that are gone."""
-        for topic in [topic for topic in self._ended_at if not self._port.has_birth(topic)]:
-            self._note(topic, 0)
-        recorder = self._context.recorder
-        if recorder is None or not recorder.previous_end:
-            return []
-        away_since = {node_of(one.source): one.since for one in recorder.presences.absences() if one.device is None}
-        return self._port.absent_nodes(lambda key: away_since.get(key, recorder.previous_end))
 
     async def _work(self) -> None:
         while self._waiting:
@@ -146,6 +112,8 @@ class Deaths:
             self._publish(messages_for_ends(ending.ends))
             if ending.ends and not ending.is_continued:
                 self._note(birth.topic, ending.ends[0].time)
+                if not is_of_device:
+                    self.on_ends(ending.ends)
 
     async def _take_up(self, born: Life) -> None:
         ended_at = self._ended_at.get(born.topic, 0)

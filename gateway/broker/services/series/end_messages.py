@@ -8,10 +8,9 @@ from typing import Final, NamedTuple
 from gateway.broker.features.conversion.rules_in_force import BY_TIME, Place
 from gateway.broker.machines.sources import data_topic
 from gateway.broker.services.series.last_rows import LastRow, LastRows, Series
-from gateway.broker.services.series.silences import Silence
 from gateway.common.base.carried_decisions import encode_ends, with_definitions
 from gateway.common.base.series_ends import metric_for, pack_ends
-from gateway.common.base.source_tags import SPARKPLUG, TopicTags, is_of_source
+from gateway.common.base.source_tags import SPARKPLUG, TopicTags
 from gateway.common.base.value_options import SourceOptions
 from gateway.values.model import BAD
 from sparkplug.datatypes import DataType
@@ -61,21 +60,6 @@ def ends_after_retirement(rows: LastRows, retired_at: int, today: SourceOptions)
         _end_of(rows, series, retired_at)
         for series, last in rows.found.items()
         if not last.has_ended and last.topic not in going_on and not is_continued(today, series, last.address)
-    ]
-
-
-def ends_after_silence(rows: LastRows, silence: Silence) -> list[End]:
-    """Date all ends of a topic alike. A topic that has sent since the silence goes on."""
-    filters, heard_at = silence.filters, silence.heard_at
-    own = {series: last for series, last in rows.found.items() if any(is_of_source(one, last.topic) for one in filters)}
-    going_on = {last.topic for series, last in own.items() if silence.precedes(rows.heard_at.get(series, 0))}
-    last_times: dict[str, int] = {}
-    for last in own.values():
-        last_times[last.topic] = max(last_times.get(last.topic, 0), last.time)
-    return [
-        End(series, last, time_after(rows, last.topic, last_times[last.topic], heard_at))
-        for series, last in own.items()
-        if not last.has_ended and last.topic not in going_on
     ]
 
 

@@ -1,12 +1,13 @@
 """Find the series of some topics, and their last rows, in the end of the history. It blocks, so use a thread."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from gateway.broker.features.conversion.rules_in_force import RulesOf, place_of
+from gateway.broker.history.index import ANY_BEGINNING
 from gateway.broker.history.reader import Reading, Selection
 from gateway.broker.history.stored_message import StoredMessage, birth_as_stored
 from gateway.broker.machines.sources import data_topic
@@ -31,6 +32,15 @@ class Series(NamedTuple):
     name: str
 
 
+class Scope(NamedTuple):
+    """What a search covers. Times are UTC ms."""
+
+    since: int = 0  # the first arrival; 0 = a week before the newest message
+    until: int = 0  # the last arrival; 0 = the present
+    needs_flush: bool = True  # of the history, which otherwise lacks up to a minute
+    end_times: Mapping[Series, int] = {}  # the search goes on until it has each series' value of that time
+
+
 @dataclass(frozen=True, slots=True)
 class LastRow:
     topic: str  # of its message; for Sparkplug that of the data
@@ -43,6 +53,8 @@ class LastRow:
     value: Scalar = None
     whole: str = ""  # of an element: its Sparkplug array or DataSet
     prefix: str = ""  # the device with which its address begins, if a topic has several
+    is_own: bool = False  # the gateway has written it
+    is_dated: bool = False  # its time is not that of its arrival
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +69,9 @@ class LastValue:
 
 @final
 class LastRows:
-    def __init__(self, rules_of: RulesOf) -> None:
+    def __init__(self, rules_of: RulesOf, scope: Scope | None = None) -> None:
+        self.scope = scope or Scope()
+        self.held: dict[Series, LastValue] = {}  # at the scope's ``end_times``
         self.found: dict[Series, LastRow] = {}
         self.lead_ms: dict[str, int] = {}  # by topic: the most by which a value's time was ahead of its arrival
         self.sent: dict[str, dict[str, LastValue]] = {}  # by the topic of their data, and by address
@@ -74,19 +88,26 @@ class LastRows:
         self._arrivals: dict[str, list[int]] = {}  # by topic, of the messages that the search has read
         self._births: set[tuple[str, int]] = set()  # the topics and offsets of those that were read
 
-    def search(self, data_dir: Path, is_wanted: Callable[[str], bool], now_utc: int) -> None:
+    def search(
+        self,
+        data_dir: Path,
+        is_wanted: Callable[[str], bool],
+        now_utc: int,
+        beginnings: tuple[str, ...] = ANY_BEGINNING,
+    ) -> None:
         """Read ever longer periods, from the newest on. Raises OSError."""
-        until, window_ms, earliest, left = now_utc + REACH_MS, _FIRST_WINDOW_MS, 0, MESSAGES_MAX
+        newest, until = self.scope.until or now_utc, self.scope.until or now_utc + REACH_MS
+        window_ms, earliest, left = _FIRST_WINDOW_MS, self.scope.since, MESSAGES_MAX
 
         def is_unknown(topic: str) -> bool:
-            if self._fruitless.get(topic, 0) >= KNOWN_AFTER:
+            if self._fruitless.get(topic, 0) >= KNOWN_AFTER and not self.scope.end_times:
                 self._unsearched_until.setdefault(data_topic(topic), until)
                 return False
             return is_wanted(topic)
 
-        while until >= earliest and left > 0:
-            since = max(now_utc - window_ms, earliest)
-            reading = Reading(data_dir, Selection(since, until, is_unknown, is_quick=True))
+        while until >= earliest and left > 0 and not self._has_all_held(until):
+            since = max(newest - window_ms, earliest)
+            reading = Reading(data_dir, Selection(since, until, is_unknown, beginnings=beginnings, is_quick=True))
             for stored in islice(reading, left):
                 self.take(stored)
                 if not ends_in(stored.message.props):
@@ -97,6 +118,9 @@ class LastRows:
             until, window_ms = since - 1, window_ms * _WINDOW_FACTOR
         self.hole_until = max(self.hole_until, until)
         self.is_cut_short = left <= 0 or max(len(self.found), self._sent_count) >= SERIES_MAX
+
+    def _has_all_held(self, unsearched_until: int) -> bool:
+        return 0 < len(self.scope.end_times) == sum(held.arrived > unsearched_until for held in self.held.values())
 
     def is_surely_last(self, topic: str, last: LastValue) -> bool:
         """Tell whether the search has seen every later message of a value's topic."""
@@ -150,7 +174,13 @@ class LastRows:
                     tagged.value,
                     read.whole,
                     read.prefix,
+                    is_own,
+                    read.from_device,
                 )
+            if time <= self.scope.end_times.get(series, 0) and not place.ends:
+                held = self.held.get(series)
+                if held is None or time >= (held.read.time or held.arrived):
+                    self.held[series] = LastValue(read, series, stored.message.offset, stored.arrived)
             if series in self.found:
                 lead_ms = time - stored.arrived
                 self.lead_ms[own_topic] = max(self.lead_ms.get(own_topic, lead_ms), lead_ms)
