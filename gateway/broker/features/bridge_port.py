@@ -7,6 +7,7 @@ The methods do no I/O: messages go out when the driver next takes the router's w
 from collections.abc import Callable, Mapping
 from typing import final
 
+from gateway.broker.core.log.hearing import stored_source
 from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.message import Message
 from gateway.broker.core.model.session import full_connection
@@ -34,6 +35,10 @@ class BridgePort:
         since the last start.
         """
         stored_commands.begin_era(self._core, meta, era, now)
+
+    def source_of(self, key: str) -> str:
+        """Return a node's name in the record of presence."""
+        return stored_source(self._core, f"spBv1.0/{key.replace('/', '/NDATA/')}")[0]
 
     def set_decoder(
         self,

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final, final
 
 from gateway.broker.core.model.outcomes import UNCERTAIN
-from gateway.broker.core.model.presence import PROMPT_MS, Absence, Note, Presence
+from gateway.broker.core.model.presence import PROMPT_MS, RESTATED, Absence, Note, Presence
 from gateway.broker.core.model.rhythm import Rhythm
 from gateway.broker.machines import sources
 from gateway.broker.report.ledger import Ledger
@@ -50,6 +50,13 @@ class PresenceRecords:
         utc = self._ledger.utc()
         return [presence.source for presence in self._presences.all() if not presence.is_lost(utc)]
 
+    def device_of(self, source: str, name: str) -> str:
+        """Return the device with which a value's name begins, or ""."""
+        devices = self._presences.by_source.get(source, {})
+        while name and name not in devices:
+            name = name.rpartition("/")[0]
+        return name
+
     def devices_by_topic(self) -> dict[str, list[str]]:
         by_source = self._presences.by_source
         return {topic: sorted(filter(None, own)) for topic, own in by_source.items() if None not in own}
@@ -71,10 +78,21 @@ class PresenceRecords:
             presences.note_filled(presence, note.first, note.last)
         presences.confirm(presence, utc)
 
+    def plc_restates(self, topic: str, gap_end: int) -> None:
+        """After a gap, a PLC's input reads all its values again. Only the end of an interruption can tell so."""
+        source, utc = self._ledger.port.stored_source(topic), max(self._ledger.utc(), gap_end + 1)
+        for cause in (CONNECTION, RESTATED):
+            self._record(Note(source, None, cause, utc, utc))
+
     def plc_is_down(self, topic: str, answered_at: int) -> None:
         port = self._ledger.port
         for presence in self._presences.by_source.get(port.stored_source(topic), {}).values():
             self._presences.end(presence, CONNECTION, answered_at + port.offset_ms())
+
+    def expect(self, source: str, since: int) -> None:
+        """Add a source of the last run, in case that a crash has come before its first save."""
+        if source not in self._presences.by_source:
+            self._expect(source, None, since)
 
     def end(self, is_ended: Callable[[str], bool], cause: str) -> None:
         for presence in self._matching(is_ended):

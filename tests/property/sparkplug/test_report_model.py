@@ -7,12 +7,8 @@ import os
 
 import pytest
 
-from gateway.broker.features.outcome_port import OutcomePort
 from gateway.broker.features.stream_port import StreamPort
 from gateway.broker.report.query import Query
-from gateway.broker.report.recorder import Recorder
-from gateway.broker.report.state import Previous
-from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
 from tests.property.sparkplug.model.world import WINDOW_MS, World
 from tests.support.core.report_rig import live_report
@@ -26,18 +22,6 @@ class LossyWorld(World):
     def __init__(self, seed):
         self.arrival = {}
         super().__init__(seed, ordinary=True)
-
-    def broker_started(self, snapshot):
-        broker = self.broker
-        previous = Previous(snapshot.meta, snapshot.counters)
-        self.recorder = Recorder(broker.router.port(OutcomePort), lambda: broker.now, snapshot.bridge, previous, "")
-
-    def step(self):
-        super().step()
-        self.recorder.tick()
-        self.recorder.save()
-        self.broker.pump()
-        self.broker.store.meta |= {"clock.wall_ms": self.utc(), KEY_RECORDED: self.utc(), KEY_RUNNING: 1}
 
     def published(self, edge, message, queued):
         super().published(edge, message, queued)

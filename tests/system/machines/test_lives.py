@@ -439,6 +439,23 @@ def test_a_nodes_history_takes_back_the_ends_of_the_metrics_that_go_on(plant):
     assert (values(plant, "Mode"), values(plant, "Spare")) == ([1, 2, 2, 2], [1, None])
 
 
+def test_a_node_has_a_loss_window_for_each_outage_that_its_buffer_does_not_cover(plant):
+    robot = Node(plant)
+    robot.connect(Speed=1)
+    for buffered_ms in (0, 3000, 36_000, 0):
+        for _ in range(8):
+            robot.send("NDATA", Speed=1)
+        robot.wire.close()
+        time.sleep(33)
+        robot.pause_s = 0
+        robot.connect(Speed=1)
+        for age_ms in range(buffered_ms - 3000, -1, -3000):
+            robot.send("NDATA", age_ms=age_ms + 100, is_historical=True, Speed=2)
+        robot.pause_s = 3
+    (node,) = plant.gateway.json("sparkplug nodes")
+    assert [round((one["to_ms"] - one["from_ms"]) / 1000) for one in node["loss_windows"]] == [36, 31, 36]
+
+
 def test_a_script_that_sends_now_and_then_costs_no_flush_of_the_history(plant, monkeypatch):
     flushes = []
     monkeypatch.setattr(Keeper, "flush", flushes.append)

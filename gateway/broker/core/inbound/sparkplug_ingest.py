@@ -29,7 +29,7 @@ from gateway.broker.core.routing.route_cache import route_of
 from gateway.broker.core.sparkplug.births import store_birth, store_late_birth
 from gateway.broker.core.sparkplug.forwarded import Forwarded, forwarded_of
 from gateway.broker.core.sparkplug.ingest import REPEATED, admits_command, classify, command_deadline, for_collectors
-from gateway.broker.core.sparkplug.order import JITTER_MS, LATE, LIVE
+from gateway.broker.core.sparkplug.order import LATE, LIVE
 from gateway.broker.core.sparkplug.origin import with_origin
 from gateway.common.base.carried_decisions import encode_hints, hints_in
 from gateway.common.base.ingest_properties import FOREIGN
@@ -62,7 +62,6 @@ def ingest(
     else:
         classification = forwarded.classify(packet.dup, now)
     _follow_takeover(core, route, source, was_mapped)
-    _note_history(core, source, classification, packet.dup, now)
     hearing.of_node(core, connection, route, source, classification == LIVE, now)
     if classification == LATE:
         route = with_origin(core, route)
@@ -108,24 +107,6 @@ def _keep_if_birth(core: Core, source: NodeTopic, payload: bytes, classification
         store_birth(core, source, payload, offset, now)
     elif classification == LATE and is_queued and core.nodes.origin != FOREIGN:
         store_late_birth(core, source, payload, offset, now)
-
-
-def _note_history(core: Core, source: NodeTopic, classification: i64, dup: bool, now: i64) -> None:
-    """Tell the node's observer that a node sends data from its own buffer."""
-    if (source.kind == NDATA or source.kind == DDATA) and _is_from_buffer(core, source, classification, dup, now):
-        source.node.count_backlog_message()
-
-
-def _is_from_buffer(core: Core, source: NodeTopic, classification: i64, dup: bool, now: i64) -> bool:
-    """Tell whether data shows that its node has a buffer. A retransmission does not, nor does fresh data that is late
-    only because it has no birth.
-    """
-    scan = core.nodes.scan
-    if scan.historical:
-        return True
-    if classification != LATE or dup:
-        return False
-    return source.node.connection is not None or scan.timestamp < now + core.arrivals.offset_ms - JITTER_MS
 
 
 def ingest_will(core: Core, session: Session | None, route: Route, message: Message, now: i64) -> bool:

@@ -37,7 +37,6 @@ DCMD: Final = 7
 
 TYPES: Final = ("NBIRTH", "DBIRTH", "NDATA", "DDATA", "NDEATH", "DDEATH", "NCMD", "DCMD")
 SEQ_COUNT: Final = 256  # Sparkplug's seq and bdSeq count modulo this
-ALIVE_KEY: Final = "bridge.alive"  # meta key: UTC ms up to which received messages are on disk
 SOURCES_MAX: Final = 100_000  # topics; further ones are routed normally but not tracked
 NODES_MAX: Final = 10_000
 EARLIER_BIRTHS: Final = 4  # superseded births per source that stay stored for a backlog that arrives late
@@ -168,7 +167,6 @@ class Node:
         self.last_unseen_offset: i64 = -1  # and of the last one that also needs the next birth
         self.gap_offset: i64 = 0  # the last offset before the open gap
         self.last_heard_utc: i64 = 0  # UTC ms of the last message that was in order
-        self.backlog_messages: i64 = 0  # data that it has kept while it was offline, since the gateway's start
         self.reported_early_data: bool = False  # EARLY was reported since the last birth
         self.early_at: i64 = 0  # UTC ms of the first message of ``unborn_connection``
         self.unborn_heard_utc: i64 = 0  # and of its last message
@@ -381,9 +379,6 @@ class Node:
     def begin_backlog(self) -> None:
         self.late_sequence.is_arriving = True
         self.in_sequence = False
-
-    def count_backlog_message(self) -> None:
-        self.backlog_messages += 1
 
     def note_late(self, offset: i64, origin: i64) -> None:
         """Remember up to which offset messages need earlier births, or the next birth."""
@@ -609,7 +604,6 @@ class Event:
         self.live_was_taken_for_late: bool = False  # DOUBT
         self.connection: BaseConnection | None = node.connection
         self.last_heard_utc: int = node.last_heard_utc  # ``Node.last_heard_utc`` before this event
-        self.backlog_messages: int = node.backlog_messages
 
 
 def parse(topic: str) -> tuple[int, str, str, str] | None:
@@ -668,7 +662,6 @@ class Nodes:
         self.foreign_states: dict[str, bytes] = {}  # by topic: a client's last STATE for a host behind an uplink
         # ingest ids, which are log offsets
         self.reserved_offset: i64 = 0  # the end of the block of ids that was last reserved
-        self.ingested: bool = False  # a message was ingested since ALIVE_KEY was last set
         self.utc_exact: bool = False  # the wall clock is synchronised
 
     def take_full(self) -> bool:

@@ -4,14 +4,15 @@ import base64
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final, cast, final
 
+from gateway.broker.core.model.presence import Absence, Note
 from gateway.broker.core.model.sparkplug_nodes import BORN, DBIRTH, FORGOTTEN, NBIRTH, TYPES, Node
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.report.records import RecordedStep
-from gateway.broker.services.nodes.birthless import BirthlessNodes, owing_births
+from gateway.broker.services.nodes.birthless import owing_births
 from gateway.broker.services.nodes.host_state import KEY as HOST_KEY
 from gateway.broker.services.nodes.host_state import HostState
-from gateway.broker.services.nodes.observer import KEY, Observer
+from gateway.broker.services.nodes.observer import KEY, RESTART, Observer
 from gateway.broker.services.nodes.qos_upgrades import BridgeError, QosUpgrades
 from gateway.broker.services.nodes.rebirths import RebirthScheduler, can_rebirth
 from gateway.common.settings.groups.source_parts import node_filter
@@ -31,37 +32,40 @@ class Bridge:
     All methods run on the event loop; ``now`` is monotonic time in ms.
     """
 
-    def __init__(
-        self, port: BridgePort, rows: Iterable[tuple[str, bytes]], alive_ms: int, recorder: Recorder | None = None
-    ) -> None:
+    def __init__(self, port: BridgePort, rows: Iterable[tuple[str, bytes]], recorder: Recorder | None = None) -> None:
         found = [(key, data) for key, data in rows if key.startswith((KEY, HOST_KEY))]
         self.observer = Observer(port.retained, port.rival_clients)
         self._recorder = recorder
         if recorder is not None:
             self.observer.on_gap, recorder.on_node_loss = recorder.sequence_gap, self.observer.dropped
             recorder.on_step = self._clock_stepped
-        self.notes = self.observer.load(found, alive_ms)
+            recorder.presences.listeners.append(self._take_note)
+        self.notes = self.observer.load(found)
+        self._keys: dict[str, str] = {}  # of the nodes by their sources; a replacement has that of the former node
         for key, seen in self.observer.nodes.items():
             port.restore_clients(key, seen.born_by)
+            if recorder is not None and seen.why_away == RESTART and seen.facts.connects and not seen.is_of_line:
+                recorder.presences.expect(port.source_of(key), recorder.previous_end)
         self._port = port
         self._host = HostState(port, dict(found).get(HOST_KEY, b"").decode(errors="replace"))
         self._rebirths = RebirthScheduler(port, self.observer)
         self.upgrades = QosUpgrades(port, self.observer)
-        self._birthless = BirthlessNodes(self.observer.back_without_birth, self.observer.away_without_birth)
         self._counters_at = 0
         self._round: list[Node] = []  # nodes whose counters are still to be stored
         self._looked_at: dict[str, tuple[Node, int]] = {}  # nodes whose values are requested, with the expiry time
 
+    def _take_note(self, note: Note) -> None:
+        if note.device is None and note.source in self._keys:
+            self.observer.take_note(self._keys[note.source], note)
+
     def _clock_stepped(self, step: RecordedStep) -> None:
-        """Move the times at which open loss windows begin, so that they end by the same clock."""
+        """Move the times at which open sequence gaps begin, so that they end by the same clock."""
         for node in self._port.nodes():
             node.note_heard(node.last_heard_utc and step.time(node.last_heard_utc))
-        for seen in self.observer.nodes.values():
-            if seen.away is not None:
-                seen.away = seen.away._replace(since=step.time(seen.away.since))
         self._rebirths.move_gaps(step.time)
 
     def configure(self, settings: Settings, now: int) -> None:
+        self._keys = {self._port.source_of(key): key for key in self.observer.nodes}
         self._host.configure(settings.bridge_host_id, now)
         self._rebirths.configure(settings.bridge_reorder_timeout, settings.bridge_rebirths_per_minute)
 
@@ -72,8 +76,9 @@ class Bridge:
                 self.observer.forget(event.node.key)
                 self._port.state_port.keep(KEY + event.node.key, None, now)
                 self.upgrades.forget(event.node.key)
+            else:
+                self._keys[self._port.source_of(event.node.key)] = event.node.key
             is_new_connection = event.kind == BORN and event.connection is not self.observer.of(event.node.key).client
-            self._birthless.event(event)
             self.observer.event(event)
             if is_new_connection:
                 self.upgrades.connected(event.node, now)
@@ -90,7 +95,6 @@ class Bridge:
         for (key, label), offset in self._port.take_undefined().items():
             self.want_definitions(key, {label: offset})
         self._rebirths.tick(now)
-        self._birthless.tick(now)
         for key in [key for key, (_, until) in self._looked_at.items() if now >= until]:
             self._looked_at.pop(key)[0].close_tap()
         self.upgrades.tick(now)
@@ -130,13 +134,16 @@ class Bridge:
 
     def nodes(self, wanted: Callable[[str], bool] = bool) -> Iterator[NodeRow]:
         """Yield the report of each wanted node, by name. The iteration may span many event-loop iterations."""
+        absences: dict[str | None, Absence] = {}
         if self._recorder is not None:
             self._recorder.collect()
+            of_whole_sources = (one for one in self._recorder.presences.absences() if one.device is None)
+            absences = {self._keys.get(one.source): one for one in of_whole_sources}
         found = self._all_nodes()
-        return (self._row(found[key]) for key in sorted(filter(wanted, found)))
+        return (self._row(found[key], absences.get(key)) for key in sorted(filter(wanted, found)))
 
-    def _row(self, node: Node) -> NodeRow:
-        row = self.observer.report(node)
+    def _row(self, node: Node, absence: Absence | None) -> NodeRow:
+        row = self.observer.report(node, absence)
         if row["born"] and not row["rebirth"]:
             row["rebirth"] = can_rebirth(node)  # its birth may be compressed
         return row

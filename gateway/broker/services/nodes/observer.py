@@ -1,15 +1,17 @@
 """Record the behaviour of each Sparkplug node from its traffic, and persist it across restarts.
 
 The core counts messages (``core/model/sparkplug_nodes.py``) and reports events. This module turns them into facts: the
-node's identity, its connection settings and its loss windows. Times are UTC ms.
+node's identity, its connection settings and its loss windows. The windows of its absences are the unfilled
+interruptions in the record of presence. Times are UTC ms.
 """
 
 import json
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, cast, final
+from typing import Final, cast, final
 
 from gateway.broker.core.model.outcomes import JOIN_MS
+from gateway.broker.core.model.presence import FILLED, RESTATED, Absence, Note
 from gateway.broker.core.model.session import Connection, full_connection
 from gateway.broker.core.model.sparkplug_nodes import (
     BORN,
@@ -25,12 +27,14 @@ from gateway.broker.core.model.sparkplug_nodes import (
 )
 from gateway.broker.services.nodes.birth_facts import read_birth
 from gateway.broker.services.nodes.facts import LossWindow, NodeFacts
+from gateway.common.status.report import CONNECTION
 from gateway.common.status.sparkplug import NodeFactsRow, NodeIdentity, NodeRow, OpenLoss
+from gateway.common.util.periods import divided
 from sparkplug import state
 from sparkplug.scan import Scan
 
 KEY: Final = "node "  # a row is "node GROUP/EDGE"
-RESTART_MARGIN_MS: Final = 1000  # what came right before the last commit may have been on its way
+RESTART: Final = "restart"
 HOST_OFFLINE: Final = "host_offline"
 _STATE_PREFIXES: Final = ("spBv1.0/STATE/", "STATE/")
 _JOINED_WINDOWS: Final = 4  # the latest, one of which a drop may extend
@@ -39,16 +43,9 @@ _CLIENT_IDS_MAX: Final = 100
 type Counts = dict[str, dict[str, list[int]]]  # device ("" = the node) -> message type -> how many at QoS 0, 1, 2
 
 
-class Absence(NamedTuple):
-    """Since when and why no data is received from a node."""
-
-    since: int
-    why: str
-
-
 @final
 class Observed:
-    """The observed state of one node. ``away`` is None while it is connected, and after a clean exit.
+    """The observed state of one node.
 
     ``gap``: the start, end and size of a sequence gap that may still be filled.
     """
@@ -57,10 +54,8 @@ class Observed:
         self.facts = NodeFacts(key)
         self.client: Connection | None = None
         self.connected = False
-        self.away: Absence | None = None
+        self.why_away = ""  # RESTART or HOST_OFFLINE, which the record of presence does not tell apart from others
         self.gap: tuple[int, int, int] | None = None
-        self.refutable: LossWindow | None = None  # of its last absence at QoS 1, which a backlog may still cover
-        self.backlog_messages = 0  # ``Node.backlog_messages`` when it last left
         self.is_of_line = False  # it comes through an admitted line, which reports its absences and faults itself
         self.client_ids: set[str] = set()
         self.born_by: list[str] = []  # the last client ids that sent its NBIRTH, the latest last
@@ -76,7 +71,8 @@ class Observed:
             "facts": self.facts.as_dict(),
             "counts": self.counts,
             "connected": self.connected,
-            "away": self.away,
+            "away": None,  # 0.10.0 needs this key
+            "why_away": self.why_away,
             "gap": self.gap,
             "born_by": self.born_by,
             "is_of_line": self.is_of_line,
@@ -98,11 +94,8 @@ class Observer:
     on_gap: Callable[[str, int, int, int], None] = lambda node, from_ms, to_ms, missing: None
     _scan: Scan = field(default_factory=Scan)
 
-    def load(self, rows: Iterable[tuple[str, bytes]], alive_ms: int) -> list[str]:
-        """Load the stored rows, and return a warning for each invalid one.
-
-        Messages up to ``alive_ms`` are on disk. Connected nodes may have lost everything after that.
-        """
+    def load(self, rows: Iterable[tuple[str, bytes]]) -> list[str]:
+        """Load the stored rows, and return a warning for each invalid one."""
         bad = []
         for key, data in rows:
             if not key.startswith(KEY):
@@ -111,13 +104,10 @@ class Observer:
             try:
                 row = json.loads(data)
                 found.facts = NodeFacts.from_dict(row["facts"])
-                found.away = None if row["away"] is None else Absence(int(row["away"][0]), str(row["away"][1]))
+                found.why_away = RESTART if row["connected"] else str(row.get("why_away", ""))
                 if row.get("gap") is not None:  # nothing fills it any more
                     start, end, missing = (int(bound) for bound in row["gap"])
                     self._lost_in(found.facts, start, end, missing)
-                    self.changed.add(found.facts.node)
-                if row["connected"] and alive_ms:
-                    found.away = Absence(max(0, alive_ms - RESTART_MARGIN_MS), "restart")
                     self.changed.add(found.facts.node)
                 found.born_by = [str(client_id) for client_id in row.get("born_by", ())]
                 found.is_of_line = bool(row.get("is_of_line"))
@@ -158,12 +148,10 @@ class Observer:
             self._check_host(event)
 
     def _check_host(self, event: Event) -> None:
-        """Start a loss window (a period of possible data loss) if the node stops because its primary
-        host is offline.
-        """
+        """A node that stops because its primary host is offline may lose data, although it leaves in good order."""
         seen = self.of(event.node.key)
         if any(_says_offline(self._retained(topic)) for topic in seen.state_topics):
-            seen.away = Absence(event.last_heard_utc or event.at, HOST_OFFLINE)
+            seen.why_away = HOST_OFFLINE
             self.changed.add(event.node.key)
 
     def _born(self, event: Event) -> None:
@@ -171,15 +159,12 @@ class Observer:
         facts = seen.facts
         fresh = event.connection is not None and event.connection is not seen.client
         if event.connection is not None and fresh:
-            if seen.client is not None and seen.away is None:  # the old link is half open: nothing came on it since
-                seen.away = Absence(event.last_heard_utc or event.at, "connection")
             self._connected(seen, event.node, full_connection(event.connection), event.bd_seq)
         seen.connected = True
         seen.born_by = [*event.node.clients.former, event.node.clients.current]
         session = None if event.connection is None else full_connection(event.connection).session
         if session is not None:
             seen.state_topics = [name for name in session.subscriptions if name.startswith(_STATE_PREFIXES)]
-        self._end_absence(event.node, event.at)
         if facts.rebirths_answered < facts.rebirths_asked:
             facts.rebirths_answered = facts.rebirths_asked
         if event.source is not None and event.source.births:
@@ -192,30 +177,19 @@ class Observer:
             facts.mark()
         self.changed.add(event.node.key)
 
-    def _end_absence(self, node: Node, at: int) -> None:
-        """Record a loss window. QoS 1 alone is no buffer, so it spares only a node that is known to keep its data."""
-        seen = self.of(node.key)
-        if seen.away is None:
+    def take_note(self, key: str, note: Note) -> None:
+        """Add a node's interruption to its loss windows, or take the time that its buffer has filled out of them."""
+        seen = self.nodes.get(key)
+        if seen is None or note.cause == RESTATED:
             return
-        facts = self.refresh(node).facts
-        window = LossWindow(seen.away.since, at, seen.away.why)
-        if window.why == HOST_OFFLINE or _uses_qos_0(facts):
-            facts.lost(window)
-        elif not _has_buffer(seen):
-            facts.lost(window)
-            seen.refutable = window
-        seen.away = None
-
-    def back_without_birth(self, node: Node, at: int) -> None:
-        self._end_absence(node, at)
-        self.of(node.key).connected = True
-        self.changed.add(node.key)
-
-    def away_without_birth(self, node: Node, since: int) -> None:
-        seen = self.refresh(node)
-        seen.refutable, seen.backlog_messages = None, node.backlog_messages
-        seen.connected, seen.away = False, Absence(since, "connection")
-        self.changed.add(node.key)
+        if note.cause == FILLED:
+            seen.facts.loss_windows = [rest for one in seen.facts.loss_windows for rest in _unfilled(one, note)]
+            seen.total = -1  # so it is stored with the counters
+            return
+        if why := _why_lost(seen, note.cause):
+            seen.facts.lost(LossWindow(note.first, note.last, why))
+        seen.why_away = ""
+        self.changed.add(key)
 
     def unbuffered(self, nodes: Iterable[Node]) -> list[str]:
         """Return those of the nodes that are connected, and are not known to keep their data while offline."""
@@ -260,12 +234,8 @@ class Observer:
 
     def _left(self, event: Event) -> None:
         seen = self.of(event.node.key)
-        _refute(seen, event.backlog_messages)
-        seen.refutable, seen.backlog_messages = None, event.backlog_messages
         seen.connected = False
         seen.client = None
-        if not event.is_clean_disconnect:
-            seen.away = Absence(event.last_heard_utc or event.at, "connection")
         self.changed.add(event.node.key)
 
     def gap(self, node: Node, span: tuple[int, int, int] | None) -> None:
@@ -328,15 +298,14 @@ class Observer:
                 total[qos] += counts[qos]
         facts.resends = seen.resends + sum(source.resent for source in node.sources)
         facts.historical = seen.historical + sum(source.historical for source in node.sources)
-        _refute(seen, node.backlog_messages)
         return seen
 
     def row(self, node: Node) -> bytes:
         """Return the row to store for a node."""
         seen = self.refresh(node)
         stored = Observed(node.key)
-        stored.facts, stored.connected, stored.away, stored.gap = seen.facts, seen.connected, seen.away, seen.gap
-        stored.born_by = seen.born_by
+        stored.facts, stored.connected, stored.gap = seen.facts, seen.connected, seen.gap
+        stored.born_by, stored.why_away, stored.is_of_line = seen.born_by, seen.why_away, seen.is_of_line
         for device, kind, counts in _counted(seen, node.sources):
             stored.counts.setdefault(device, {})[kind] = counts
         seen.total = _total(node)
@@ -354,14 +323,16 @@ class Observer:
         client_id = self.of(node.key).facts.client_id
         return {"node": node.key, "client_id": client_id, "rival_clients": self._rival_clients(node)}
 
-    def report(self, node: Node) -> NodeRow:
+    def report(self, node: Node, absence: Absence | None = None) -> NodeRow:
         """Return a node's status report."""
         seen = self.refresh(node)
         devices: Counts = {}
         for device, kind, counts in _counted(seen, node.sources):
             if device:
                 devices.setdefault(device, {})[kind] = counts
-        away: OpenLoss | None = None if seen.away is None else {"from_ms": seen.away.since, "why": seen.away.why}
+        away: OpenLoss | None = None
+        if absence is not None and (why := _why_lost(seen, absence.cause)):
+            away = {"from_ms": absence.since, "why": why}
         return {
             **cast(NodeFactsRow, seen.facts.as_dict()),
             "connected": node.connection is not None,
@@ -405,17 +376,16 @@ def _has_buffer(seen: Observed) -> bool:
     return (record is not None and record.is_gateway) or seen.facts.keeps_data()
 
 
-def _refute(seen: Observed, backlog_messages: int) -> None:
-    """Withdraw the last loss window if the node has since delivered data from that absence."""
-    if seen.refutable is not None and backlog_messages > seen.backlog_messages:
-        seen.facts.loss_windows = [window for window in seen.facts.loss_windows if window is not seen.refutable]
-        seen.refutable = None
+def _why_lost(seen: Observed, cause: str) -> str:
+    """Return the cause of the loss window for an interruption, or "" if the node has left in good order."""
+    return seen.why_away or (CONNECTION if cause == CONNECTION else "")
 
 
-def _uses_qos_0(facts: NodeFacts) -> bool:
-    """Tell whether the node's data uses QoS 0. Until data is seen, the QoS of its births decides."""
-    qos = facts.data_qos()
-    return facts.qos.get("NBIRTH", [0])[0] > 0 if qos is None else qos == 0
+def _unfilled(window: LossWindow, filled: Note) -> list[LossWindow]:
+    if window.why not in (CONNECTION, RESTART, HOST_OFFLINE):
+        return [window]
+    _inside, outside = divided((window.from_ms, window.to_ms), [(filled.first, filled.last)])
+    return [LossWindow(first, last, window.why) for first, last in outside]
 
 
 def _total(node: Node) -> int:

@@ -144,10 +144,9 @@ class LostSources:
     def _by_source(self, rows: LastRows) -> dict[SourceKey, dict[Series, LastRow]]:
         """Each row is listed under its whole source, and under its device."""
         found: dict[SourceKey, dict[Series, LastRow]] = {}
-        devices_by_topic = self._presences.devices_by_topic()
         for series, last in rows.found.items():
-            source, prefix = self._port.source_of(series.topic), last.address.partition("/")[0]
-            device = prefix if prefix in devices_by_topic.get(source, ()) else ""
+            source = self._port.source_of(series.topic)
+            device = self._presences.device_of(source, last.address)
             found.setdefault((source, None), {})[series] = found.setdefault((source, device), {})[series] = last
         return found
 

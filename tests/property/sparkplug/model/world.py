@@ -10,14 +10,17 @@ import functools
 import random
 from types import SimpleNamespace
 
-from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.features.bridge_port import BridgePort
+from gateway.broker.features.outcome_port import OutcomePort
+from gateway.broker.report.recorder import Recorder
+from gateway.broker.report.state import Previous
 from gateway.broker.services.base import Context
 from gateway.broker.services.decoded.publisher import Decoding, take_position
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.broker.services.replay.checkpoint import prefix_of
 from gateway.broker.services.replay.direct import Direct
 from gateway.broker.services.replay.pump import Options, Pump
+from gateway.broker.store.db.totals import KEY_RECORDED, KEY_RUNNING
 from gateway.common.settings.table import SettingsOrigins, load
 from sparkplug._cache.late_messages import AMBIGUOUS
 from sparkplug.sparkplug_b_pb2 import Payload as Pb
@@ -63,7 +66,6 @@ class World:
     online.
     """
 
-    recorder = None
     more_settings = ()
     may_refuse = ()  # receivers that may leave out values even of an ordinary plant
     births_per_cause = 1
@@ -78,9 +80,8 @@ class World:
         template, self.settings = _templates(self.more_settings)
         self.broker = copy.copy(template)  # loading the settings takes longer than a seed
         self.broker.store, self.broker.links = DictStore(), {}
-        self.broker.started = getattr(self, "broker_started", None)
+        self.broker.started = self.broker_started
         self.broker.crash()
-        self.alive_ms = 0  # as the gateway finds it at a start, before its own first commit
         self.causes = 0  # of births at a host: all that happens, other than data
         self.truth = {}  # by value
         self.old = set()  # values that reached the gateway only after a later birth, or from the node's store
@@ -107,11 +108,16 @@ class World:
 
     # The gateway
 
+    def broker_started(self, snapshot):
+        broker = self.broker
+        previous = Previous(snapshot.meta, snapshot.counters)
+        self.recorder = Recorder(broker.router.port(OutcomePort), lambda: broker.now, snapshot.bridge, previous, "")
+
     def start_services(self):
         broker = self.broker
         rows = dict(broker.store.bridge)
         turn = SimpleNamespace(router=broker.router, now=lambda: broker.now, time=lambda: broker.now, touch=broker.pump)
-        self.bridge = Bridge(broker.router.port(BridgePort), rows.items(), self.alive_ms, self.recorder)
+        self.bridge = Bridge(broker.router.port(BridgePort), rows.items(), self.recorder)
         self.bridge.configure(self.settings, broker.now)
         self.bridge.run(broker.now)  # as after the gateway's first turn
         context = Context(turn, Log(), self.bridge.want_birth, recorder=self.recorder)
@@ -158,6 +164,10 @@ class World:
     def step(self):
         self.commit()
         self.run_services()
+        self.recorder.tick()
+        self.recorder.save()
+        self.broker.pump()
+        self.broker.store.meta |= {"clock.wall_ms": self.utc(), KEY_RECORDED: self.utc(), KEY_RUNNING: 1}
 
     def run_services(self):
         self.bridge.tick(self.broker.now)
@@ -185,7 +195,6 @@ class World:
         self.direct.read()
         self.central.close()
         self.broker.now += self.random.choice([500, 8000])
-        self.alive_ms = self.broker.store.meta.get(ALIVE_KEY, 0)
         self.broker.crash()
         self.start_services()
         if self.central.deaf_since is not None:

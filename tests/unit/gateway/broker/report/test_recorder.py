@@ -630,7 +630,7 @@ def test_a_denied_publish_is_acknowledged_only_once_a_crash_cannot_hide_it():
 @pytest.mark.parametrize("when", ["before", "open", "stopped"])
 def test_a_sequence_gap_has_the_times_of_the_corrected_clock(step_ms, when):
     def start():
-        return Bridge(site.b.router.port(BridgePort), list(site.b.store.bridge.items()), 0, site.recorder)
+        return Bridge(site.b.router.port(BridgePort), list(site.b.store.bridge.items()), site.recorder)
 
     def step():
         site.b.utc_offset_ms += step_ms

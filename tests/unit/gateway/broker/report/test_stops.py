@@ -73,7 +73,7 @@ def test_a_device_that_connects_for_each_value_counts_while_it_keeps_its_rhythm(
 
 @pytest.mark.parametrize(("evidence", "has_gap"), [("none", True), ("data without a birth", True), ("history", False)])
 def test_a_node_at_qos_1_has_a_gap_unless_it_keeps_its_data(site, evidence, has_gap):
-    bridge = Bridge(site.b.router.port(BridgePort), [], 0, site.recorder)
+    bridge = Bridge(site.b.router.port(BridgePort), [], site.recorder)
     node = connect(site.b, "node", expiry=0)
     node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, site.utc), 0)
     node.put("spBv1.0/g/NDATA/n", spb_bytes.data(1, 0, site.utc, evidence == "history"), 1)
@@ -99,7 +99,7 @@ def test_a_queue_at_qos_0_does_not_show_that_nothing_was_lost_at_the_stop(site):
 
 
 def test_a_quiet_node_is_interrupted_from_its_last_ping(site):
-    bridge = Bridge(site.b.router.port(BridgePort), [], 0, site.recorder)
+    bridge = Bridge(site.b.router.port(BridgePort), [], site.recorder)
     node = connect(site.b, "node", expiry=0)
     node.put("spBv1.0/g/NBIRTH/n", spb_bytes.nbirth(0, 0, site.utc), 0)
     site.wait(30_000)

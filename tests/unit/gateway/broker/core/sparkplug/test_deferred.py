@@ -4,13 +4,11 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.core.sparkplug.ingest import ID_BLOCK
 from gateway.broker.features.stream_port import StreamPort
 from gateway.common.base.destinations import STREAM_PREFIX
 from gateway.common.base.node_filters import node_filters
 from tests.support.core.core_rig import connect, core_of
-from tests.support.core.memory import UTC_OFFSET_MS
 from tests.support.sparkplug.memory_plant import TOPIC, SparkplugRig
 from tests.support.sparkplug.spb_bytes import data
 
@@ -119,10 +117,3 @@ def test_ingest_ids_are_reserved_ahead_although_no_message_is_written() -> None:
     core.log.skip_to(core.log.reserved_to - ID_BLOCK // 4)
     plant.say("NDATA", data(1))
     assert core.log.reserved_to - core.log.next_offset > ID_BLOCK // 2
-
-
-def test_the_loss_window_of_a_crash_starts_at_the_last_commit_of_any_kind() -> None:
-    plant = settled()
-    plant.say("NDATA", data(1))
-    connect(plant.broker, "another")
-    assert plant.broker.store.meta[ALIVE_KEY] == plant.broker.now + UTC_OFFSET_MS

@@ -33,7 +33,7 @@ class Outage:
         collector = connect(self.broker, "collector")
         collector.subscribe("spBv1.0/#", qos=1)
         collector.disconnect()
-        self.bridge = Bridge(self.broker.router.port(BridgePort), [], 0)
+        self.bridge = Bridge(self.broker.router.port(BridgePort), [])
         self.bridge.configure(Settings(), self.broker.now)
         self.edge = connect(self.broker, "edge", version=4, clean=True)
         self.edge.subscribe("spBv1.0/g/NCMD/e")

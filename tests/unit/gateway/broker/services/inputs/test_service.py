@@ -72,10 +72,10 @@ async def rig(monkeypatch, tmp_path):
 @pytest.mark.parametrize(
     ("scheme", "state", "causes"),
     [
-        ("modbus", "disconnected", [CONNECTION]),
-        ("modbus", "blocked", [CONNECTION]),
-        ("modbus", "starting", [CONNECTION]),
-        ("opc.tcp", "disconnected", [CONNECTION, INPUT_OFFLINE]),
+        ("modbus", "disconnected", []),
+        ("modbus", "blocked", []),
+        ("modbus", "starting", []),
+        ("opc.tcp", "disconnected", [INPUT_OFFLINE]),
     ],
 )
 async def test_an_outage_counts_from_the_last_good_report_also_across_new_settings(rig, scheme, state, causes):
@@ -88,6 +88,7 @@ async def test_an_outage_counts_from_the_last_good_report_also_across_new_settin
     rig.recorder.set_inputs.assert_called_with(*expected)
     await rig.declare(scheme, interval="2s")
     rig.recorder.set_inputs.assert_called_with(*expected)
+    rig.recorder.presences.plc_is_down.assert_called_with(TOPIC, 5000)
     assert [(row["down_since"], row["down_s"]) for row in rig.inputs.status()] == [(UTC + 5000, 2)]
     assert rig.recorder.polled_topics == [TOPIC] * (scheme == "modbus")
 
@@ -97,7 +98,22 @@ async def test_an_outage_begins_with_the_poll_that_got_no_answer(rig):
     for _ in range(10):
         rig.report()
     rig.report("disconnected", waited_ms=15_000)
-    rig.recorder.set_inputs.assert_called_with({(TOPIC, CONNECTION): UTC + rig.now - 15_000}, [])
+    rig.recorder.presences.plc_is_down.assert_called_with(TOPIC, rig.now - 15_000)
+
+
+async def test_a_server_that_has_kept_its_values_fills_the_outage(rig):
+    await rig.declare("opc.tcp")
+    rig.report(is_outage_filled=True)
+    rig.recorder.presences.plc_answers.assert_called_once_with(TOPIC, rig.now, True)
+    assert "is_outage_filled" not in rig.inputs.status()[0]
+
+
+async def test_a_gap_of_a_connected_server_is_followed_by_all_its_values(rig):
+    await rig.declare("opc.tcp")
+    for state in ("disconnected", "connected"):
+        rig.report(state)
+        rig.inputs.command("input", {"name": "plc", "missed": ["input_gap", UTC - 9, UTC], "waits": False})
+    rig.recorder.presences.plc_restates.assert_called_once_with(TOPIC, UTC)
 
 
 async def test_one_failing_tag_is_an_interruption(rig):

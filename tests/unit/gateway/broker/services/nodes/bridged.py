@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY
 from gateway.broker.features.bridge_port import BridgePort
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.common.settings.table import Settings
@@ -18,9 +17,7 @@ class Bridged(SparkplugRig):
         self.bridge = self.made()
 
     def made(self) -> Bridge:
-        alive = self.broker.store.meta.get(ALIVE_KEY, 0)
-        assert isinstance(alive, int)
-        bridge = Bridge(self.broker.router.port(BridgePort), list(self.broker.store.bridge.items()), alive)
+        bridge = Bridge(self.broker.router.port(BridgePort), list(self.broker.store.bridge.items()))
         bridge.configure(Settings(), self.broker.now)
         return bridge
 

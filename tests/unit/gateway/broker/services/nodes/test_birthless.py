@@ -1,7 +1,7 @@
 """A node that sends without a birth is online, and is absent only while its link is down."""
 
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.services.nodes.birthless import GRACE_MS, NAMED_MAX, RETURN_MS, still_owes_births
+from gateway.broker.services.nodes.birthless import NAMED_MAX, RETURN_MS, still_owes_births
 from gateway.broker.services.nodes.bridge import Bridge
 from gateway.common.base.birth_limits import BIRTH_MISSED_MS
 from tests.support.core.core_rig import broker, connect
@@ -13,7 +13,7 @@ from tests.support.sparkplug.spb_bytes import data, nbirth
 def test_each_absence_ends_with_the_first_data():
     site = ReportRig()
     site.collector("host", "spBv1.0/#")
-    bridge = Bridge(site.b.router.port(BridgePort), [], 0, site.recorder)
+    bridge = Bridge(site.b.router.port(BridgePort), [], site.recorder)
 
     def wait(seconds, sender=None):
         for seq in range(seconds):
@@ -31,7 +31,7 @@ def test_each_absence_ends_with_the_first_data():
         assert bridge.online() == {"g/n": False}
         node = connect(site.b, "", expiry=0)
         returns.append(site.utc)
-        wait(GRACE_MS // 1000 + 100, node)
+        wait(100, node)
         (row,) = bridge.nodes()
         assert (bridge.online(), row["without_birth"], row["loss_open"]) == ({"g/n": True}, True, None)
     for ends in ([one["to_ms"] for one in row["loss_windows"]], [one["to"] for one in site.report()["interruptions"]]):
@@ -40,7 +40,7 @@ def test_each_absence_ends_with_the_first_data():
 
 def test_health_names_a_node_once_neither_its_births_nor_more_of_its_buffer_come():
     b = broker()
-    bridge, node = Bridge(b.router.port(BridgePort), [], 0), BufferingNode.in_memory(b, "n")
+    bridge, node = Bridge(b.router.port(BridgePort), []), BufferingNode.in_memory(b, "n")
     node.births()
     node.reconnect()
     for _ in range(2):

@@ -1,15 +1,12 @@
 """The Sparkplug bridge: stored rows, restarts, reports and requests."""
 
 import base64
-from unittest.mock import Mock
 
 import pytest
 
 from gateway.broker.core.model.sparkplug_nodes import NODES_MAX
-from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.report.records import RecordedStep
 from gateway.broker.services.nodes import bridge as module
-from gateway.broker.services.nodes.bridge import COUNTERS_MS, LOOKING_MS, Bridge
+from gateway.broker.services.nodes.bridge import COUNTERS_MS, LOOKING_MS
 from gateway.broker.services.nodes.facts import NodeFacts
 from gateway.broker.services.nodes.qos_upgrades import SWITCH_MS, BridgeError, write_command
 from gateway.common.settings.table import Settings
@@ -242,17 +239,6 @@ def test_nodes_without_a_birth_are_evicted_first_at_the_node_limit() -> None:
     assert "g/one-more" in nodes.by_key
     assert "g/x" not in {row["node"] for row in plant.bridge.nodes()}
     assert late(plant.say("NDATA", data(1, time=T + 1))) == "0"
-
-
-def test_a_node_that_was_connected_is_interrupted_from_the_restart_by_the_corrected_clock() -> None:
-    plant, recorder = Bridged(), Mock()
-    plant.say("NBIRTH", nbirth(0))
-    plant.pass_on(3)
-    plant.broker.crash()
-    bridge = Bridge(plant.broker.router.port(BridgePort), plant.broker.store.bridge.items(), 9000, recorder)
-    recorder.node_away.assert_called_once_with("g/e", 8000)
-    recorder.on_step(RecordedStep(500, 0, 9000, 0, 0))
-    assert next(bridge.nodes())["loss_open"] == {"from_ms": 8500, "why": "restart"}
 
 
 def test_a_dead_node_is_offline_although_it_is_connected() -> None:

@@ -7,11 +7,10 @@ from typing import Any
 
 import pytest
 
-from gateway.broker.core.model.sparkplug_nodes import ALIVE_KEY, Node
+from gateway.broker.core.model.sparkplug_nodes import Node
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.services.nodes.observer import RESTART_MARGIN_MS, Observer
+from gateway.broker.services.nodes.observer import Observer
 from tests.support.core.core_rig import connect
-from tests.support.core.memory import UTC_OFFSET_MS
 from tests.support.sparkplug.memory_plant import TOPIC, SparkplugRig, T
 from tests.support.sparkplug.spb_bytes import chunk, data, nbirth, ndeath, number, payload
 
@@ -28,10 +27,6 @@ class Watched(SparkplugRig):
             self.observer.event(event)
         return self.observer.report(self.node)
 
-    @property
-    def utc(self) -> int:
-        return self.broker.now + UTC_OFFSET_MS
-
     def restart(self) -> None:
         """Kill the gateway and restore the observer from the stored rows."""
         self.tell()
@@ -42,11 +37,9 @@ class Watched(SparkplugRig):
             port.state_port.keep("node " + key, self.observer.row(node), self.broker.now)
         self.observer.changed.clear()
         self.broker.advance(2000)
-        alive = self.broker.store.meta[ALIVE_KEY]
-        assert isinstance(alive, int)
         self.broker.crash()
         self.observer = Observer()
-        assert self.observer.load(list(self.broker.store.bridge.items()), alive) == []
+        assert self.observer.load(list(self.broker.store.bridge.items())) == []
         self.collector = connect(self.broker, "collector")
         self.collector.take_all()
 
@@ -143,113 +136,6 @@ def test_counts_continue_after_a_restart() -> None:
     assert plant.observer.report(plant.node)["qos"]["NBIRTH"] == [2, 0, 0]
 
 
-def test_loss_window_spans_from_the_last_message_to_the_new_birth() -> None:
-    plant = Watched()
-    plant.say("NBIRTH", nbirth(0))
-    plant.broker.advance(1000)
-    last = plant.utc
-    plant.say("NDATA", data(1))
-    plant.broker.advance(700)
-    plant.edge.drop()
-    found = plant.tell()
-    assert found["loss_open"] == {"from_ms": last, "why": "connection"}
-    assert found["loss_windows"] == []
-    plant.broker.advance(5000)
-    plant.collector.take_all()
-    plant.come(1)
-    plant.say("NBIRTH", nbirth(1, 0, T + 9))
-    found = plant.tell()
-    assert found["loss_open"] is None
-    assert found["loss_windows"] == [
-        {"from_ms": last, "to_ms": plant.utc, "why": "connection", "messages": None},
-    ]
-
-
-def test_birth_qos_is_used_as_the_data_qos_until_data_is_counted() -> None:
-    """Counters are stored periodically, but births are stored at once."""
-    plant = Watched()
-    plant.say("NBIRTH", nbirth(0))
-    plant.restart()
-    plant.come(1)
-    plant.say("NBIRTH", nbirth(1, 0, T + 9))
-    assert [window["why"] for window in plant.tell()["loss_windows"]] == ["restart"]
-
-
-@pytest.mark.parametrize(
-    ("evidence", "windows"),
-    [("none", 1), ("retransmission", 1), ("failed probe", 1), ("passed probe", 0), ("history", 0), ("backlog", 0)],
-)
-def test_absence_at_qos_1_is_a_loss_window_unless_the_node_keeps_its_data(evidence, windows) -> None:
-    plant = Watched()
-    plant.say("NBIRTH", nbirth(0), 1)
-    plant.say("NDATA", data(1, historical=evidence == "history"), 1)
-    if evidence.endswith("probe"):
-        lost = 13 if evidence == "failed probe" else 0
-        plant.observer.of("g/e").facts.measured = {"lost": lost, "dead_link_lost": None, "historical": 0}
-    plant.edge.drop()
-    plant.collector.take_all()
-    plant.come(1)
-    plant.say("NBIRTH", nbirth(1, 0, T + 30_000), 1)
-    plant.tell()
-    if evidence in ("backlog", "retransmission"):
-        plant.edge.put(TOPIC.format("NDATA"), data(2, time=T + 2000), 1, dup=evidence == "retransmission")
-    assert len(plant.tell()["loss_windows"]) == windows
-
-
-def test_clean_disconnect_records_no_loss_window() -> None:
-    plant = Watched()
-    plant.say("NBIRTH", nbirth(0))
-    plant.say("NDATA", data(1))
-    plant.say("NDEATH", ndeath(0), 1)
-    plant.edge.disconnect()
-    assert plant.tell()["loss_open"] is None
-    plant.come(1)
-    plant.say("NBIRTH", nbirth(1, 0, T + 9))
-    assert plant.tell()["loss_windows"] == []
-
-
-def test_replacing_a_half_open_connection_records_a_loss_window() -> None:
-    """The client id differs, so the old connection is still open when the new birth arrives."""
-    plant = Watched()
-    plant.say("NBIRTH", nbirth(0))
-    last = plant.utc
-    plant.say("NDATA", data(1))
-    plant.tell()
-    plant.broker.advance(3000)
-    plant.come(1, name="another")
-    plant.say("NBIRTH", nbirth(1, 0, T + 9))
-    assert plant.tell()["loss_windows"] == [
-        {"from_ms": last, "to_ms": plant.utc, "why": "connection", "messages": None}
-    ]
-
-
-def test_loss_window_open_at_a_gateway_restart_is_closed_by_the_next_birth() -> None:
-    plant = Watched()
-    plant.say("NBIRTH", nbirth(0))
-    plant.say("NDATA", data(1))
-    last = plant.utc
-    plant.edge.drop()
-    plant.restart()
-    plant.come(1)
-    plant.say("NBIRTH", nbirth(1, 0, T + 9))
-    (window,) = plant.tell()["loss_windows"]
-    assert (window["from_ms"], window["why"]) == (last, "connection")
-
-
-def test_gateway_restart_is_recorded_as_a_separate_loss_window() -> None:
-    plant = Watched()
-    plant.say("NBIRTH", nbirth(0))
-    plant.say("NDATA", data(1))
-    alive = plant.utc
-    plant.restart()
-    plant.broker.advance(4000)
-    plant.come(1)
-    plant.say("NBIRTH", nbirth(1, 0, T + 9))
-    assert plant.tell()["loss_windows"] == [
-        {"from_ms": alive - RESTART_MARGIN_MS, "to_ms": plant.utc, "why": "restart", "messages": None}
-    ]
-
-
 def test_resends_are_detected_by_topic_and_hash_rather_than_the_dup_flag() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0), 1)
@@ -327,7 +213,7 @@ def test_requested_and_answered_rebirths_are_counted() -> None:
 )
 def test_invalid_stored_node_row_is_reported(row: bytes) -> None:
     observer = Observer()
-    (line,) = observer.load([("node g/e", row), ("birth 1 x", b"")], 0)
+    (line,) = observer.load([("node g/e", row), ("birth 1 x", b"")])
     assert "g/e" in line
     assert observer.nodes == {}
 
@@ -354,11 +240,9 @@ def test_data_qos_is_determined_again_for_a_new_connection() -> None:
     assert facts.data_qos() == 0
     plant.edge.drop()
     plant.tell()
-    assert len(facts.loss_windows) == 0
     plant.come(1)
     plant.edge.put(TOPIC.format("NBIRTH"), nbirth(1), 0)
     plant.tell()
-    assert len(facts.loss_windows) == 1, "what was lost before came at QoS 0"
     plant.edge.put(TOPIC.format("NDATA"), data(1, 1), 1)
     plant.tell()
     assert facts.data_qos() == 1
@@ -385,17 +269,6 @@ def test_close_drops_of_one_reason_are_one_window_that_is_stored_again(first, re
     assert observer.changed or observer.counted(node)
 
 
-@pytest.mark.parametrize(("state", "causes"), [(b"OFFLINE", ["host_offline"]), (b"ONLINE", []), (b"", [])])
-def test_a_node_that_stops_for_its_offline_host_has_a_loss_window_also_at_qos_1(state, causes) -> None:
-    plant = Watched()
-    plant.observer = Observer(lambda topic: state)
-    plant.edge.subscribe("STATE/scada", qos=1)
-    for kind, content in (("NBIRTH", nbirth(0)), ("NDEATH", ndeath(0)), ("NBIRTH", nbirth(0, 0, T + 9))):
-        plant.say(kind, content, 1)
-        found = plant.tell()
-    assert ([window["why"] for window in found["loss_windows"]], found["connects"]) == (causes, 1)
-
-
 def test_history_and_client_ids_add_up_across_a_restart_and_a_former_will_is_forgotten() -> None:
     plant = Watched()
     plant.say("NBIRTH", nbirth(0))
@@ -407,13 +280,10 @@ def test_history_and_client_ids_add_up_across_a_restart_and_a_former_will_is_for
     assert (found["historical"], found["client_ids"], found["will_qos"]) == (1, 2, None)
 
 
-def test_unreadable_state_opens_no_loss_window_and_a_drop_revives_no_forgotten_node() -> None:
+def test_a_drop_revives_no_forgotten_node() -> None:
     plant = Watched()
-    plant.observer = Observer(lambda topic: b"nonsense")
-    plant.edge.subscribe("STATE/scada", qos=1)
     plant.say("NBIRTH", nbirth(0))
-    plant.say("NDEATH", ndeath(0))
-    assert plant.tell()["loss_open"] is None
+    plant.tell()
     plant.observer.forget("g/e")
     plant.observer.dropped("g/e", 5, 9, "evicted", 1)
     assert plant.observer.nodes == {}
