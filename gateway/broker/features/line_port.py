@@ -6,6 +6,7 @@ from gateway.broker.core.model.broker_state import Core
 from gateway.broker.core.model.line_contacts import VALUES_ASKED_KEY, LineContact, LineContacts, LineFacts
 from gateway.broker.core.model.line_names import LineNames
 from gateway.broker.core.session.lifecycle import disconnect
+from gateway.broker.features.conversion.line_series import LineSeries
 from gateway.broker.features.conversion.state import conversion_of
 from gateway.common.base.line_marks import RELAYED_BY
 from gateway.mqtt.reasons import ADMINISTRATIVE_ACTION
@@ -32,9 +33,12 @@ class LinePort:
                     found[names[login] + RELAYED_BY + name] = facts
         return found
 
+    def series(self) -> LineSeries:
+        return conversion_of(self._core).line_series
+
     def sources(self) -> list[str]:
         """List the topics and the filters of the nodes that only lines send, which know their machines themselves."""
-        series = conversion_of(self._core).line_series
+        series = self.series()
         return [source for source in series.by_source if series.is_read_by_lines(source)]
 
     def ask_for_current_values(self, now: int) -> None:

@@ -50,6 +50,7 @@ UNREADABLE: Final = "unreadable"
 SILENCE: Final = "silence"
 PAUSED: Final = "paused"
 NO_DESTINATION: Final = "no_destination"
+UNCOLLECTED: Final = "uncollected"  # only in a database
 INPUT_GAP: Final = "input_gap"
 INPUT_OFFLINE: Final = "input_offline"
 SERVER_RESTART: Final = "server_restart"

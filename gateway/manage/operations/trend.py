@@ -3,20 +3,19 @@
 import dataclasses
 from collections.abc import Callable
 
+from gateway.broker.machines.sources import ANY
 from gateway.broker.report.summary import summarize
 from gateway.broker_access.stored_revisions import stored_revisions
 from gateway.common.auth.tokens import OPERATOR
-from gateway.common.base.acl import covers
 from gateway.common.base.source_tags import series_filter
 from gateway.common.base.topics import matches
 from gateway.common.errors import NoBrokerError, RefusedError
-from gateway.common.status.report import GATEWAY_DOWN, SILENCE
-from gateway.common.status.sources import DEVICE, SourceSummary
+from gateway.common.status.report import FAILING_TAGS, GATEWAY_DOWN, MISSED_POLLS, PAUSED, InterruptionRow
 from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.stored_report import query_of, read_stored
 from gateway.manage.editing.row_editor import SOURCES
 from gateway.manage.gateway import Gateway
-from gateway.manage.machines.source_directory import ONLINE, SENDING, find_source
+from gateway.manage.machines.source_directory import find_source
 from gateway.manage.machines.source_lookup import read_overview
 from gateway.manage.machines.topic_selection import topic_selection
 from gateway.manage.operation import Download, operation
@@ -49,8 +48,13 @@ def table(
 def _query(gateway: Gateway, source: str, series: str, tag: str, since: str, until: str) -> Query:
     topics = topic_selection(gateway, "#") if series else _topics_with_series(gateway, source)
     first, last = parse_period(since, until)
-    absences = _absences(gateway, series or source, first, last) if tag else []
-    return Query(gateway, topics, series, tag, first, last, _downtimes(gateway, first, last), absences)
+    downtimes, absences = [], []
+    for row in _interruptions(gateway, series or source, first, last):
+        if (row["source"], row["cause"]) == (ANY, GATEWAY_DOWN):
+            downtimes.append((max(row["from"], first), min(row["to"], last)))
+        elif row.get("device") in (None, tag.partition("/")[0] if "/" in tag else ""):
+            absences.append((row["from"], min(row["to"], last)))
+    return Query(gateway, topics, series, tag, first, last, downtimes, absences)
 
 
 def _topics_with_series(gateway: Gateway, name: str) -> Callable[[str], bool]:
@@ -71,44 +75,15 @@ def _topics_with_series(gateway: Gateway, name: str) -> Callable[[str], bool]:
     return is_wanted
 
 
-def _absences(gateway: Gateway, name: str, first: int, last: int) -> list[tuple[int, int]]:
-    """Return the periods in which a source is known to have been offline.
-
-    A Sparkplug node and an input also say that in their messages. A plain MQTT device does not.
-    """
-    everyone = read_overview(gateway)["sources"]
-    senders = (one for one in everyone if any(covers(topic, name) for topic in one["topics"]))
-    source = find_source(everyone, name) or next(senders, None)
-    if source is None:
-        return []
-    periods = _interruptions(gateway, SILENCE, first, last, source["name"]) if source["topics"] else []
-    since = _offline_since(source)
-    return periods if since is None or since >= last else [*periods, (since, last)]
-
-
-def _offline_since(source: SourceSummary) -> int | None:
-    """Without a login or a session, only its silence shows that a source has gone."""
-    clients = source["clients"]
-    if not source["last_seen"] or source["state"] == ONLINE or any(client["connected"] for client in clients):
-        return None
-    if source["state"] == SENDING and source["kind"] != DEVICE and not clients:
-        return None
-    return max([source["last_seen"], *(client.get("left", 0) for client in clients)])
-
-
-def _downtimes(gateway: Gateway, first: int, last: int) -> list[tuple[int, int]]:
-    """Return the parts of a period in which the gateway was down. A line across one would claim a steady value."""
-    return [(max(begin, first), end) for begin, end in _interruptions(gateway, GATEWAY_DOWN, first, last)]
-
-
-def _interruptions(gateway: Gateway, cause: str, first: int, last: int, source: str = "") -> list[tuple[int, int]]:
+def _interruptions(gateway: Gateway, name: str, first: int, last: int) -> list[InterruptionRow]:
+    """Return the periods in which a source was not heard. A line across one would claim a steady value."""
     try:
         stored = read_stored(gateway)
     except NoBrokerError, RefusedError:  # there are no readable records
         return []
-    query = dataclasses.replace(query_of(gateway, stored, source=source), first=first, last=last, clip=False)
+    query = dataclasses.replace(query_of(gateway, stored, source=name), first=first, last=last, clip=False)
+    rows = summarize(stored, query)["interruptions"]
+    touching = [row for row in rows if row["from"] < last and row["to"] > first]
     return [
-        (row["from"], min(row["to"], last))
-        for row in summarize(stored, query)["interruptions"]
-        if row["cause"] == cause and row["from"] < last and row["to"] > first
+        row for row in touching if not row.get("filled") and row["cause"] not in (FAILING_TAGS, MISSED_POLLS, PAUSED)
     ]

@@ -3,9 +3,12 @@
 import base64
 import time
 from collections.abc import Awaitable, Callable
+from itertools import chain
 from typing import Final, cast, final
 
+from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.machines.sources import ANY
 from gateway.broker.report.ledger_writer import KEEP_MS
 from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.recorder import Recorder
@@ -13,6 +16,7 @@ from gateway.broker.report.state import Destination
 from gateway.broker.report.summary import summarize
 from gateway.broker.services.base import Context
 from gateway.broker.services.facts import gaps, waiting
+from gateway.broker.services.facts.from_lines import GapsByGateway, by_gateway
 from gateway.broker.services.facts.uncollected import uncollected_in
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, Sweep
@@ -51,9 +55,10 @@ class Feed:
         machines: Callable[[], Awaitable[dict[str, Machine]]],
     ) -> None:
         self._context, self._writer, self._settings, self._machines = context, writer, settings, machines
+        self._lines = context.turn.router.port(LinePort)
         self._told_machines: dict[str, Machine] = {}
         self._recorded_gaps: set[Gap] = set()
-        self._told_gaps: set[Gap] | None = None
+        self._told_gaps: GapsByGateway | None = None
         self._fingerprint: tuple[int, int] | None = None  # of the records and the machines behind the told gaps
         self._until = self._as_of = self._records_from = 0  # as last told
         self._machines_due = self._report_due = self._report_allowed = 0  # monotonic ms
@@ -89,15 +94,16 @@ class Feed:
             if is_outdated:
                 await self._read_gaps(recorder, destination, query)
                 self._fingerprint = fingerprint
-            told, self._told_gaps = self._told_gaps, self._recorded_gaps | self._gaps_of(recorder, awaited)
-            facts += gaps.changes(told, self._told_gaps, self.told_gaps()[1])
+            found = by_gateway(self._recorded_gaps | self._gaps_of(recorder, awaited), self._lines.series())
+            told, self._told_gaps = self._told_gaps, found
+            facts += gaps.changes(None if told is None else told[""], found[""], self.told_gaps()[1])
         self._until = until if lost_since is None else min(until, max(lost_since - 1, 0))
         settings = self._settings()
         writers = {self._writer, *(row.client_id for row in settings.output)}
         writers.update(one.name for one in known if one.declared)
         return [*facts, Complete(self._writer, self._as_of, self._until, "\n".join(sorted(writers)))]
 
-    def told_gaps(self) -> tuple[set[Gap] | None, Sweep]:
+    def told_gaps(self) -> tuple[GapsByGateway | None, Sweep]:
         """Return the gaps as they were last told, and the ``Sweep`` that would replace all of them."""
         return self._told_gaps, Sweep(self._writer, self._as_of, self._records_from, self._records_from)
 
@@ -140,6 +146,7 @@ class Feed:
         report, spent_ms = await in_thread(lambda: _timed_report(stored, query))
         now = self._context.turn.now()
         self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
-        records = self._context.machine_records()
-        report["interruptions"] += uncollected_in(destination.taken, records, self._settings(), self._context.utc())
+        sources = (sent.topic for sent in self._context.machine_records().sent_within(ANY))
+        with_lines = chain(sources, self._lines.series().by_source)
+        report["interruptions"] += uncollected_in(destination.taken, with_lines, self._settings(), self._context.utc())
         self._recorded_gaps, self._records_from = self._gaps_in(recorder, report), report["from"]

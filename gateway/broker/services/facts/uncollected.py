@@ -4,28 +4,25 @@ The report has no gap for them, because nobody asked for those values. But the d
 value, which must not seem to hold meanwhile.
 """
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterable, Iterator
 
-from gateway.broker.machines.records import Records
-from gateway.broker.machines.sources import ANY
 from gateway.broker.report.coverage import Coverage
 from gateway.broker.report.period_records import PADDING_MS
 from gateway.broker.report.state import Taken
 from gateway.common.settings.table import Settings
-from gateway.common.status.report import InterruptionRow
-
-UNCOLLECTED: Final = "uncollected"
+from gateway.common.status.report import UNCOLLECTED, InterruptionRow
 
 
-def uncollected_in(taken: list[Taken], records: Records, settings: Settings, now: int) -> Iterator[InterruptionRow]:
+def uncollected_in(
+    taken: list[Taken], sources: Iterable[str], settings: Settings, now: int
+) -> Iterator[InterruptionRow]:
     """``taken`` has the destination's subscriptions. The periods have the margin of the report's."""
     ended = [subscription for subscription in taken if subscription.last]
     if not ended:
         return
     formerly, ever = Coverage(ended, settings), Coverage(taken, settings)
     began = min(subscription.first for subscription in taken)
-    for source in sorted({sent.topic for sent in records.sent_within(ANY)}):
+    for source in sorted(set(sources)):
         if not formerly.takes(source):
             continue
         for first, last in ever.untaken(source, began, now):

@@ -6,11 +6,12 @@ import json
 import pytest
 
 from gateway.broker.core.model import line_contacts
+from gateway.broker.features.conversion.line_series import LineSeries
 from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.uplink.port import UplinkPort
 from gateway.broker.net.connection import Turn
 from gateway.broker.services.base import Context
-from gateway.broker.services.facts.from_lines import FromLines
+from gateway.broker.services.facts.from_lines import FromLines, by_gateway
 from gateway.broker.services.line_watch import LineWatch
 from gateway.broker.services.uplink.summary_format import decoded, encoded
 from gateway.common.base.uplink_config import COMPLETE_SUFFIX, FACTS, OUT, SUMMARY, SUMMARY_BYTES_MAX, Rule
@@ -182,6 +183,8 @@ def test_row_says_why_a_line_is_no_longer_called_complete(monkeypatch, number, m
 
 def test_line_gets_the_central_gateways_losses_but_not_its_crashes_or_interruptions():
     lost = Gap("db", 9, 1, GAP, "", "t", ".*", 1, 2, "table_lost", None, False, False)
-    own = {lost, lost._replace(id=2, cause="crash"), lost._replace(id=3, kind=INTERRUPTION)}
-    (told,) = FromLines().changes({NAME: line_contacts.LineFacts()}, own, Sweep("db", 9, 0, 0))
+    own = {lost, lost._replace(id=2, cause="crash"), lost._replace(id=3, kind=INTERRUPTION, cause="connection")}
+    series = LineSeries()
+    series.mark("other/topic", NAME, NAME, sends_rules=True)
+    (told,) = FromLines().changes({NAME: line_contacts.LineFacts()}, by_gateway(own, series), Sweep("db", 9, 0, 0))
     assert (told.gateway, [fact.id for fact in unpack(told.message) if isinstance(fact, Gap)]) == (NAME, [1])
