@@ -33,6 +33,9 @@ class LinePort:
                     found[names[login] + RELAYED_BY + name] = facts
         return found
 
+    def name_of(self, login: str) -> str:
+        return self._core.state(LineNames).of(login)
+
     def series(self) -> LineSeries:
         return conversion_of(self._core).line_series
 

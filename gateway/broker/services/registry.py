@@ -109,7 +109,7 @@ SERVICES: Final = (  # configured in this order, and stopped in reverse
     Registration(
         "facts",
         "gateway.broker.services.facts.service:Facts",
-        commands=(commands.output_facts, commands.line_machines),
+        commands=(commands.output_facts, commands.line_facts),
     ),
     Registration(
         "resend",

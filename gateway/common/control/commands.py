@@ -14,7 +14,6 @@ from gateway.common.control.declaration import command, form_of
 lazy from gateway.common.control.results import (
     DoctorFacts,
     Expectation,
-    LineMachine,
     LiveRecords,
     OpenedProbe,
     OutputFacts,
@@ -22,6 +21,7 @@ lazy from gateway.common.control.results import (
     ProbeEvents,
     SessionsByRole,
     SettingsSources,
+    ToldByLine,
     TrafficRows,
     ValueSample,
 )
@@ -526,8 +526,8 @@ def output_facts(*, name: str, wants_everything: bool, is_repairing: bool) -> Ou
 
 
 @command
-def line_machines() -> list[LineMachine]:
-    """List the machines that the admitted lines have told."""
+def line_facts() -> list[ToldByLine]:
+    """List what the admitted lines have told."""
 
 
 # To the socket of an input

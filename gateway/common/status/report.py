@@ -51,6 +51,7 @@ SILENCE: Final = "silence"
 PAUSED: Final = "paused"
 NO_DESTINATION: Final = "no_destination"
 UNCOLLECTED: Final = "uncollected"  # only in a database
+AWAITED: Final = "awaited"  # likewise
 INPUT_GAP: Final = "input_gap"
 INPUT_OFFLINE: Final = "input_offline"
 SERVER_RESTART: Final = "server_restart"

@@ -7,9 +7,10 @@ from typing import TypedDict
 
 from gateway.common.auth.tokens import OPERATOR
 from gateway.common.base.source_tags import breadth_of
-from gateway.common.control import commands
-from gateway.common.errors import NoBrokerError, RefusedError, UsageError, reraised
+from gateway.common.errors import RefusedError, UsageError, reraised
+from gateway.common.status.facts import Machine
 from gateway.common.util.times import zone_named
+from gateway.manage.delivery.line_facts import facts_of, read_lines
 from gateway.manage.gateway import Gateway
 from gateway.manage.machines.machine_filters import machine_filters
 from gateway.manage.machines.source_lookup import read_records
@@ -60,14 +61,11 @@ def machines(gateway: Gateway) -> list[MachineFilter]:
 
 def _machines_of_lines(gateway: Gateway) -> list[MachineFilter]:
     """Only a running broker knows them, and only of the lines that have connected since its start."""
-    if not gateway.settings.timestamp_trusted_users:
-        return []
-    try:
-        found = gateway.ask(commands.line_machines)
-    except NoBrokerError:
-        return []
-    found.sort(key=lambda one: breadth_of(one["filter"]))
-    return [{"filter": one["filter"], "machine": one["label"], "line": one["line"]} for one in found]
+    found: list[MachineFilter] = []
+    for line in read_lines(gateway):
+        told = {fact.filter: fact for fact in facts_of(line) if isinstance(fact, Machine)}.values()
+        found += [{"filter": one.filter, "machine": one.label, "line": line["name"]} for one in told if one.name]
+    return sorted(found, key=lambda one: breadth_of(one["filter"]))
 
 
 @operation("GET", "/history/workbook/check", OPERATOR, slow=True)

@@ -1,5 +1,6 @@
 """The completeness report: whether each destination has all messages of a period, and which are missing."""
 
+import dataclasses
 import json
 import time
 from collections.abc import Iterator
@@ -21,6 +22,7 @@ from gateway.common.errors import NoBrokerError, RefusedError, UsageError
 from gateway.common.messages import message
 from gateway.common.status.outputs import Assurance
 from gateway.common.status.report import (
+    INCOMPLETE,
     INEXACT_TOTALS,
     PROOF_STORED,
     DestinationRow,
@@ -32,6 +34,7 @@ from gateway.common.util.safe_csv import TimeText, csv_line, utc_text
 from gateway.manage.delivery.csv_times import times_in
 from gateway.manage.delivery.destination_names import label_of
 from gateway.manage.delivery.gap_ids import gap_id
+from gateway.manage.delivery.line_facts import line_interruptions, read_lines
 from gateway.manage.delivery.stored_report import (
     add_events,
     query_of,
@@ -63,8 +66,15 @@ def report(
     """
     stored = read_stored(gateway)
     query = query_of(gateway, stored, since, until, destination, source, strict, hours)
+    lines = read_lines(gateway)
+    if named := [line for line in lines if line["name"] == source]:
+        lines, query = named, dataclasses.replace(query, topics=tuple(named[0]["sources"]))
     with _known(destination):
         found = summarize(stored, query)
+    of_lines = list(line_interruptions(lines, query, stored.now))
+    found["interruptions"] = sorted([*found["interruptions"], *of_lines], key=lambda row: row["from"])
+    if strict and not all(row["planned"] for row in of_lines):
+        found["verdict"] = INCOMPLETE
     for gap in found["gaps"]:
         gap["id"] = gap_id(gap)
     add_events(gateway, found)

@@ -12,6 +12,7 @@ from gateway.common.base.topics import matches
 from gateway.common.errors import NoBrokerError, RefusedError
 from gateway.common.status.report import FAILING_TAGS, GATEWAY_DOWN, MISSED_POLLS, PAUSED, InterruptionRow
 from gateway.manage.delivery.csv_times import times_in
+from gateway.manage.delivery.line_facts import line_interruptions, read_lines
 from gateway.manage.delivery.stored_report import query_of, read_stored
 from gateway.manage.editing.row_editor import SOURCES
 from gateway.manage.gateway import Gateway
@@ -82,7 +83,7 @@ def _interruptions(gateway: Gateway, name: str, first: int, last: int) -> list[I
     except NoBrokerError, RefusedError:  # there are no readable records
         return []
     query = dataclasses.replace(query_of(gateway, stored, source=name), first=first, last=last, clip=False)
-    rows = summarize(stored, query)["interruptions"]
+    rows = [*summarize(stored, query)["interruptions"], *line_interruptions(read_lines(gateway), query, last)]
     touching = [row for row in rows if row["from"] < last and row["to"] > first]
     return [
         row for row in touching if not row.get("filled") and row["cause"] not in (FAILING_TAGS, MISSED_POLLS, PAUSED)

@@ -1,9 +1,12 @@
 """What a central gateway says about the times that a line lacks. Time is virtual."""
 
+import json
 import time
 
 import pytest
 
+from gateway.manage.operations import trend
+from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.peers.databases import PASSWORD, Postgres
 from tests.system.lines.fleet_rig import CENTRAL, NAMES, Fleet, send
 
@@ -23,6 +26,66 @@ def run(seconds, **wires_by_topic):
         for topic, wire in wires_by_topic.items():
             send(wire, f"plant/{topic}", {"n": number})
         time.sleep(1)
+
+
+def interruptions(fleet, options=""):
+    rows = fleet.central.json(f"report {options}")["interruptions"]
+    return {(row["source"], row["cause"], row["ongoing"]) for row in rows if row["source"].startswith("lyon")}
+
+
+def is_drawn(fleet, monkeypatch, source, moment):
+    """Tell whether the trend draws a line at a moment."""
+    queries = []
+    monkeypatch.setattr(trend.Query, "csv_lines", lambda query, _: queries.extend(query.chart_lines()) or iter([b""]))
+    fleet.central.run(f"history values {source} n --since 1h")
+    return not any(first <= moment <= last for first, last in json.loads(queries[-1])["offline"])
+
+
+def test_stopped_line_is_interrupted_under_its_name_also_after_a_restart_of_either_gateway(fleet, monkeypatch):
+    line, other = (fleet.add_line(name, has_output=False) for name in NAMES)
+    oven = other.wire("oven")
+    run(30, press=line.wire("press"), oven=oven)
+    working = fleet.machine.utc_ms - 10_000
+    line.stop()
+    run(120, oven=oven)
+    stopped = fleet.machine.utc_ms - 60_000
+    for _ in range(2):
+        silent = {(LINE, "connection", True)}
+        assert interruptions(fleet) == interruptions(fleet, f"--source {LINE}") == silent
+        assert interruptions(fleet, "--source plant/press") == silent
+        assert interruptions(fleet, f"--source {OTHER}") == interruptions(fleet, "--source plant/oven") == set()
+        assert [is_drawn(fleet, monkeypatch, "plant/press", moment) for moment in (working, stopped)] == [True, False]
+        assert is_drawn(fleet, monkeypatch, "plant/oven", stopped)
+        fleet.stop_central()
+        fleet.start_central()
+        run(70, oven=oven)
+
+    with VirtualGateway(line.folder, beside=fleet) as restarted:
+        run(60, press=restarted.wire("press"), oven=oven)
+        found = interruptions(fleet, f"--source {LINE}")
+        assert (LINE, "gateway_down", False) in found and not any(ongoing for _, _, ongoing in found)
+        assert not is_drawn(fleet, monkeypatch, "plant/press", stopped)
+        period = f"--since {stopped} --until {stopped + 10_000} --strict"
+        verdicts = [fleet.central.json(f"report --source {name} {period}")["verdict"] for name in NAMES]
+        assert verdicts == ["incomplete", "complete"]
+
+
+def test_line_that_has_delivered_its_queue_lacks_only_what_its_machines_did_not_send(fleet, monkeypatch):
+    line = fleet.add_line(LINE, has_output=False)
+    press, oven = line.wire("press"), line.wire("oven")
+    run(30, press=press, oven=oven)
+    line.run("uplink pause central")
+    oven.close()
+    run(120, press=press)
+    paused = fleet.machine.utc_ms - 60_000
+    assert interruptions(fleet) == {(LINE, "connection", True)}
+    line.run("uplink resume central")
+    run(40, press=press)
+    assert {(source, ongoing) for source, _, ongoing in interruptions(fleet)} == {(f"{LINE}: oven", True)}
+    assert interruptions(fleet, "--source plant/press") == set()
+    assert [is_drawn(fleet, monkeypatch, f"plant/{topic}", paused) for topic in ("press", "oven")] == [True, False]
+    run(40, press=press, oven=line.wire("oven"))
+    assert {(source, ongoing) for source, _, ongoing in interruptions(fleet)} == {(f"{LINE}: oven", False)}
 
 
 def is_complete(fleet, gateway, source, moment, database=CENTRAL):

@@ -258,7 +258,7 @@ def test_uplink_is_no_machine_and_a_dead_line_interrupts_no_other(fleet):
     send(dying, "plant/press", {"n": 2})
     dying.close()  # without a DISCONNECT
     send_for(90)
-    assert fleet.central.json("report")["interruptions"] == []
+    assert [row["source"] for row in fleet.central.json("report")["interruptions"]] == [NAMES[1]]
     assert "forebay-lyon" not in fleet.central.run("source list").out
 
     fleet.central.run("output set db --topic 'other/#' --yes")

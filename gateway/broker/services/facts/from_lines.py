@@ -4,7 +4,6 @@ The core keeps what each line has sent in its present round (``core/model/line_c
 of it again after a restore. What this gateway has lost on the way to the output is a gap of the line that sent it.
 """
 
-import contextlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -13,10 +12,9 @@ from typing import Final, NamedTuple, final
 from gateway.broker.core.model.line_contacts import LineFacts
 from gateway.broker.features.conversion.line_series import SOURCES_MAX, LineSeries
 from gateway.broker.services.facts import gaps
-from gateway.common.control.results import LineMachine
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.status.drop_reasons import DROP_REASONS
-from gateway.common.status.facts import Gap, Machine, Sweep, pack, unpack
+from gateway.common.status.facts import Gap, Sweep, pack
 from gateway.common.status.report import NO_DESTINATION, NO_RECORDS, REJECTED, REMOVED, RESTORE, TABLE_LOST, UNCOLLECTED
 
 # A line repeats what this gateway has not acknowledged, so it loses nothing by this gateway's downtime or crash.
@@ -100,13 +98,3 @@ def _news(name: str, facts: LineFacts, place: _Place) -> Iterator[Told]:
     if facts.complete and facts.complete != place.complete:
         place.complete = facts.complete
         yield Told(name, facts.complete_at, facts.complete)
-
-
-def machines_of(lines: Mapping[str, LineFacts]) -> list[LineMachine]:
-    """Return the machines that the lines have told in their present rounds, and have not withdrawn."""
-    told: dict[tuple[str, str], Machine] = {}
-    for line, facts in lines.items():
-        for message in facts.messages:
-            with contextlib.suppress(ValueError):
-                told |= {(line, fact.filter): fact for fact in unpack(message) if isinstance(fact, Machine)}
-    return [{"line": line, "filter": filter, "label": one.label} for (line, filter), one in told.items() if one.name]

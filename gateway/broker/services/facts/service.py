@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import deque
+from collections.abc import Iterator
 from typing import Final, final
 
 from gateway.broker.features.line_port import LinePort
@@ -10,15 +11,17 @@ from gateway.broker.machines.records import Records
 from gateway.broker.net.control import CommandError
 from gateway.broker.services.base import Context, Request, Service
 from gateway.broker.services.facts.feed import Feed
-from gateway.broker.services.facts.from_lines import FromLines, Told, machines_of
+from gateway.broker.services.facts.from_lines import FromLines, Told
 from gateway.broker.services.facts.plant import machines_by_filter
 from gateway.broker.services.facts.to_central import ToCentral
 from gateway.common.base.destinations import output_id, uplink_id
+from gateway.common.base.line_marks import RELAYED_BY
 from gateway.common.control import commands
-from gateway.common.control.results import LineMachine, OutputFacts
+from gateway.common.control.results import OutputFacts, ToldByLine
 from gateway.common.settings.groups.uplink import UplinkRow
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import Machine, pack
+from gateway.common.status.line_gateways import SILENT
 from gateway.common.status.outputs import OutputStatus
 
 _NO_FACTS: Final[OutputFacts] = {"message": "[]", "has_more": False, "gateway": "", "arrived": 0}
@@ -73,12 +76,25 @@ class Facts(Service):
                 self._machines = found
         return self._machines
 
-    def command(self, name: str, request: Request) -> asyncio.Task[OutputFacts] | list[LineMachine]:
-        if name == commands.line_machines:
-            return machines_of(self.context.turn.router.port(LinePort).facts())
+    def command(self, name: str, request: Request) -> asyncio.Task[OutputFacts] | Iterator[ToldByLine]:
+        if name == commands.line_facts:
+            return self._told_by_lines()
         if all(row.name != request.get("name") for row in self._settings.output):
             raise CommandError(f"{name}: there is no such output")
         return asyncio.create_task(self._next_message(request))
+
+    def _told_by_lines(self) -> Iterator[ToldByLine]:
+        port, now = self.context.turn.router.port(LinePort), self.context.utc()
+        silent = [row for row in self.context.service_status("lines") or () if row["state"] == SILENT]
+        left_at = {port.name_of(row["name"]): now - 1000 * (row["last_seen_s"] or row["silent_s"]) for row in silent}
+        facts = port.facts()
+        for name in sorted({*facts, *left_at}):
+            yield {
+                "name": name,
+                "sources": [source for source, senders in port.series().by_source.items() if name in senders.lines],
+                "silent_since": left_at.get(name.partition(RELAYED_BY)[0]),
+                "messages": [told.decode(errors="replace") for told in facts[name].messages] if name in facts else [],
+            }
 
     async def _next_message(self, request: Request) -> OutputFacts:
         writer = output_id(request["name"])

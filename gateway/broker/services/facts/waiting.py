@@ -13,9 +13,8 @@ from gateway.broker.report.queues import QueueReader
 from gateway.broker.report.recorder import Recorder
 from gateway.broker.report.state import Destination
 from gateway.common.base.destinations import SERVICE
-from gateway.common.status.report import InterruptionRow
+from gateway.common.status.report import AWAITED, InterruptionRow
 
-AWAITED: Final = "awaited"
 IN_TRANSIT_MS: Final = (
     LIVE_MS + OUTPUT_LIVE_MS
 )  # for which live traffic may be in a service's queue and then in its own
