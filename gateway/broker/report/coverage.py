@@ -17,6 +17,7 @@ from gateway.common.settings.groups.collector import host_topics
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
 from gateway.common.util.filter_index import FilterIndex
+from gateway.common.util.periods import divided, joined
 
 type CoveredSpan = tuple[int, int]  # first and last UTC ms
 ALWAYS: Final = (0, NEVER)
@@ -93,13 +94,13 @@ class Coverage:
         """Tell whether a destination takes any of a source's data."""
         return any(True for filter in _filters_of(source) for _ in self._spans(filter, False))
 
-    def untaken(self, source: str, first: int, last: int) -> Iterator[CoveredSpan]:
-        """Yield the parts of a period in which no destination has taken all of a source's data.
+    def untaken(self, source: str, first: int, last: int) -> list[CoveredSpan]:
+        """Return the parts of a period in which no destination has taken all of a source's data.
 
         The counts do not tell on which of its topics a node has sent, so only all of them are proof.
         """
         lacking = (span for filter in _filters_of(source) for span in _outside(self._spans(filter, True), first, last))
-        return _outside(_outside(lacking, first, last), first, last)  # twice the complement: sorted and merged
+        return joined(lacking, 1)
 
     def _spans(self, filter: str, whole: bool) -> Iterator[CoveredSpan]:
         yield from self._direct.spans(filter, whole)
@@ -152,11 +153,7 @@ def _filters_of(source: str) -> tuple[str, ...]:
     return _data_filters(*node.split("/")) if node else (source,)
 
 
-def _outside(spans: Iterable[CoveredSpan], first: int, last: int) -> Iterator[CoveredSpan]:
-    """Yield the parts of a period that no span covers."""
-    for start, end in sorted(spans):
-        if first < start and first <= last:
-            yield first, min(start - 1, last)
-        first = max(first, end + 1)
-    if first <= last:
-        yield first, last
+def _outside(spans: Iterable[CoveredSpan], first: int, last: int) -> list[CoveredSpan]:
+    """Return the parts of a period that no span covers, not even at their ends."""
+    _, between = divided((first - 1, last + 1), spans)
+    return [(start + 1, end - 1) for start, end in between if end - start > 1]

@@ -17,17 +17,9 @@ from gateway.common.status.drop_reasons import DROP_REASONS
 from gateway.common.status.facts import Gap, Sweep, pack
 from gateway.common.status.report import NO_DESTINATION, NO_RECORDS, REJECTED, REMOVED, RESTORE, TABLE_LOST, UNCOLLECTED
 
+_OF_OUTPUT: Final = (NO_DESTINATION, REMOVED, TABLE_LOST, UNCOLLECTED)
 # A line repeats what this gateway has not acknowledged, so it loses nothing by this gateway's downtime or crash.
-_AFTER_ACKNOWLEDGEMENT: Final = {
-    *DROP_REASONS,
-    NO_DESTINATION,
-    NO_RECORDS,
-    REJECTED,
-    REMOVED,
-    RESTORE,
-    TABLE_LOST,
-    UNCOLLECTED,
-}
+_AFTER_ACKNOWLEDGEMENT: Final = {*DROP_REASONS, *_OF_OUTPUT, NO_RECORDS, REJECTED, RESTORE}
 _VIA: Final = "central "  # before the writer of such a gap, since the line may have an output of the same name
 _ALL_LINES: Final = "#"  # in place of a line's name
 

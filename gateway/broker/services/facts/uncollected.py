@@ -22,9 +22,7 @@ def uncollected_in(
         return
     formerly, ever = Coverage(ended, settings), Coverage(taken, settings)
     began = min(subscription.first for subscription in taken)
-    for source in sorted(set(sources)):
-        if not formerly.takes(source):
-            continue
+    for source in filter(formerly.takes, sorted(set(sources))):
         for first, last in ever.untaken(source, began, now):
             has_been_taken = first > began
             if has_been_taken:

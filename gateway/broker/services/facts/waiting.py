@@ -15,9 +15,7 @@ from gateway.broker.report.state import Destination
 from gateway.common.base.destinations import SERVICE
 from gateway.common.status.report import AWAITED, InterruptionRow
 
-IN_TRANSIT_MS: Final = (
-    LIVE_MS + OUTPUT_LIVE_MS
-)  # for which live traffic may be in a service's queue and then in its own
+IN_TRANSIT_MS: Final = LIVE_MS + OUTPUT_LIVE_MS  # for which live traffic may be in a service's queue, then in its own
 
 
 def awaited_sources(recorder: Recorder, until: int) -> list[InterruptionRow]:

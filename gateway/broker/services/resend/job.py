@@ -43,6 +43,7 @@ from gateway.common.base.topics import matches
 from gateway.common.status.drop_reasons import EXPIRED, REFUSED
 from gateway.common.status.history import CRASH, DAMAGE, UNREADABLE
 from gateway.common.status.resend import Period, Resend, names_sources
+from gateway.common.util import periods
 from sparkplug._cache.interpreter import DEATHS
 from sparkplug.topic import node_topic
 
@@ -50,7 +51,7 @@ ROW_KEY: Final = "resend job"
 DESTINATION_MS: Final = 600_000  # how long a destination may take no copies
 FLUSH_MS: Final = 30_000
 SAVE_MS: Final = 5000  # the interval at which the progress is stored, while the copies are not
-PERIODS_MAX: Final = 100  # beyond it, the last one grows
+PERIODS_MAX: Final = 100  # beyond it, they are joined
 SOURCES_MAX: Final = 40_000  # pairs of queue and source whose copies are counted
 MARGIN_MS: Final = 1000  # by which a commit can follow the arrival of an acknowledged message
 _STATES: Final = ("spBv1.0/STATE/", "STATE/", "$sparkplug/certificates/")  # an old one would mislead a host
@@ -174,7 +175,7 @@ class ResendJob:
         except Exception as error:  # the caller waits for an answer
             self._context.log.defect("resend", error)
             self._stop(f"internal error: {type(error).__name__}", state["from"])
-        state["not_stored"] = periods(self._missing, state["from"], state["to"])
+        state["not_stored"] = _within(self._missing, state["from"], state["to"])
         state["done"] = True
         self._deferred.clear()
         self._foreign, self._copier = None, Copier("")  # a finished job stays, for its counts
@@ -474,15 +475,8 @@ class ResendJob:
                 known[-1:] = joined([*known[-1:], Interval(original.arrived, original.arrived, 1, 0)], JOIN_MS)
 
 
-def periods(ranges: list[tuple[int, int]], since: int, until: int) -> list[Period]:
+def _within(ranges: list[tuple[int, int]], since: int, until: int) -> list[Period]:
     """Clip ranges to a period, and merge those that overlap. An end of 0 is open."""
-    found: list[Period] = []
-    for begin, end in sorted(ranges):
-        first, last = max(begin - MARGIN_MS, since), min(end or until, until)
-        if first > last:
-            continue
-        if found and (first <= found[-1]["to"] or len(found) == PERIODS_MAX):
-            found[-1]["to"] = max(found[-1]["to"], last)
-        else:
-            found.append({"from": first, "to": last})
-    return found
+    clipped = [(max(begin - MARGIN_MS, since), min(end or until, until)) for begin, end in ranges]
+    merged = periods.joined(((first, last) for first, last in clipped if first <= last), most=PERIODS_MAX)
+    return [{"from": first, "to": last} for first, last in merged]
