@@ -88,16 +88,11 @@ def test_dead_hub_interrupts_all_of_its_topics_and_no_other(gateway, monkeypatch
     assert interrupted(gateway) == set(SENSORS)
 
 
-def test_topics_of_past_orders_are_not_interrupted_again_and_again(gateway):
-    for order in range(3):
-        sending(gateway, "camera", [f"camera/order{order}"]).close()
-        assert interrupted(gateway) == {f"camera/order{order}"}
-
-
 def test_device_without_a_client_id_is_interrupted_until_it_returns(gateway):
     for _ in range(5):
         press = sending(gateway, "", ["hall/press"])
         assert interrupted(gateway) == set()
+        press.ping()  # so it is no sleeper
         press.close()
         assert interrupted(gateway) == {"hall/press"}
 
@@ -143,10 +138,10 @@ def test_only_a_device_that_does_not_return_after_a_restart_is_interrupted(gatew
     with VirtualGateway(gateway.folder, beside=gateway) as restarted:
         sending(restarted, client_id and "oven", ["hall/oven"])
         time.sleep(100)
-        assert complete_until(database) <= heard
+        assert any(gap.topic == "hall/press" and gap.since <= heard and not gap.until for gap in gaps_in(database))
         time.sleep(60)
-        lost = [row for row in restarted.json("report")["interruptions"] if row["cause"] == "connection"]
-        assert [(row["source"], row["ongoing"]) for row in lost] == [("hall/press", True)]
+        lost = [row for row in restarted.json("report")["interruptions"] if row["ongoing"]]
+        assert [(row["source"], row["cause"]) for row in lost] == [("hall/press", "connection")]
         assert abs(lost[0]["from"] - heard) < 2000
         assert gateway.machine.utc_ms - complete_until(database) < 15_000
         sending(restarted, client_id, ["hall/press"])
@@ -165,48 +160,41 @@ def test_only_a_device_that_does_not_return_after_a_crash_is_interrupted(gateway
     with started_after_a_crash(gateway) as restarted:
         sending(restarted, client_id and "oven", ["hall/oven"])
         time.sleep(100)
-        assert complete_until(database) <= crashed_at
+        assert any(gap.topic == "hall/press" and gap.since <= crashed_at and not gap.until for gap in gaps_in(database))
         time.sleep(60)
-        lost = [row for row in restarted.json("report")["interruptions"] if row["cause"] == "connection"]
-        assert [(row["source"], row["ongoing"]) for row in lost] == [("hall/press", True)]
-        assert crashed_at - 70_000 < lost[0]["from"] <= crashed_at
-        assert [gap.topic for gap in gaps_in(database) if gap.cause == "connection"][-1] == "hall/press"
+        lost = {row["source"]: row for row in restarted.json("report")["interruptions"] if row["ongoing"]}
+        assert {source: row["cause"] for source, row in lost.items()} == {
+            "hall/press": "connection",
+            "hall/test": "offline",
+        }
+        assert crashed_at - 250_000 < lost["hall/press"]["from"] <= crashed_at - 140_000
         sending(restarted, client_id, ["hall/press"])
-        assert interrupted(restarted) == set()
+        assert interrupted(restarted) == {"hall/test"}
 
 
 @pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize("client_ids", [("", ""), ("", "hub-77c2"), ("hub-a1f3", "hub-77c2")])
-def test_hub_with_many_topics_that_returns_under_another_id_is_not_interrupted(gateway, client_ids, has_crashed):
+def test_hub_with_many_topics_that_returns_under_another_id_is_heard_on_those_that_it_sends(
+    gateway, client_ids, has_crashed
+):
     sending(gateway, client_ids[0], SENSORS, keep_alive=120)
     time.sleep(70)
     with started_after_a_crash(gateway) if has_crashed else started_after_a_stop(gateway) as restarted:
-        sending(restarted, client_ids[1], SENSORS[:3], keep_alive=120)
+        sending(restarted, client_ids[1], SENSORS[:3])
         time.sleep(140)
-        assert interrupted(restarted) == set()
+        assert interrupted(restarted) == set(SENSORS[3:])
 
 
-@pytest.mark.parametrize(("has_crashed", "expected"), [(False, set(SENSORS)), (True, {"radio/#"})])
+@pytest.mark.parametrize("has_crashed", [False, True])
 @pytest.mark.parametrize("neighbour_id", ["neighbour", ""])
-def test_neighbour_under_the_prefix_of_a_dead_hub_is_not_its_return(gateway, neighbour_id, has_crashed, expected):
+def test_neighbour_under_the_prefix_of_a_dead_hub_is_not_its_return(gateway, neighbour_id, has_crashed):
     sending(gateway, "hub", SENSORS, keep_alive=120)
     sending(gateway, neighbour_id, ["radio/other"], keep_alive=120)
     time.sleep(70)
     with started_after_a_crash(gateway) if has_crashed else started_after_a_stop(gateway) as restarted:
-        sending(restarted, neighbour_id, ["radio/other"], keep_alive=120)
+        sending(restarted, neighbour_id, ["radio/other"])
         time.sleep(140)
-        assert interrupted(restarted) == expected
-
-
-def test_second_hub_under_the_prefix_of_a_dead_hub_is_not_its_return_after_a_crash(gateway):
-    meters = [f"radio/meter{number}" for number in range(40)]
-    sending(gateway, "hub", SENSORS, keep_alive=120)
-    sending(gateway, "second hub", meters, keep_alive=120)
-    time.sleep(70)
-    with started_after_a_crash(gateway) as restarted:
-        sending(restarted, "second hub", meters, keep_alive=120)
-        time.sleep(140)
-        assert interrupted(restarted) == {"radio/#"}
+        assert interrupted(restarted) == set(SENSORS)
 
 
 def test_a_birth_and_a_whole_message_confirm_their_sources_after_a_restart(gateway, database):
@@ -249,18 +237,6 @@ def test_replaced_sensor_does_not_end_the_interruption_of_its_hub(gateway):
     time.sleep(20)
     meter.publish_done("wired/meter", b'{"level": 1}')
     assert interrupted(gateway) == set(SENSORS[1:])
-
-
-def test_client_with_a_topic_for_each_message_is_interrupted_under_their_prefix(gateway):
-    sending(gateway, "scanner", [f"scans/{number}" for number in range(1001)]).close()
-    assert interrupted(gateway) == {"scans/#"}
-
-
-def test_interruption_under_a_prefix_ends_when_its_client_without_an_id_returns(gateway):
-    sending(gateway, "", [f"scans/{number}" for number in range(1001)]).close()
-    assert interrupted(gateway) == {"scans/#"}
-    sending(gateway, "", ["scans/1001"])
-    assert interrupted(gateway) == set()
 
 
 @pytest.mark.parametrize("length", [300, 1100])

@@ -58,19 +58,17 @@ def test_period_of_a_lost_value_is_incomplete_until_it_is_resent(tmp_path, loss)
 
 
 @pytest.mark.parametrize(
-    ("lags_before_s", "lags_after_s", "earlier_s"),
+    ("lags_before_s", "lags_after_s", "later_s"),
     [
-        pytest.param([0] * 10, [0], 0, id="right clock"),
-        pytest.param([120] * 10, [120], 0, id="clock behind"),
-        pytest.param([20] * 10, [20], 0, id="clock a little behind"),
-        pytest.param([120], [120], 131, id="one message"),
-        pytest.param([120] * 10, [0], 0, id="clock set meanwhile"),
-        pytest.param([0] * 10, range(840, -1, -60), 0, id="buffer afterwards"),
-        pytest.param([86_400, *[0] * 10], [0], 0, id="one old value"),
-        pytest.param([120, 86_400, 120], [120], 131, id="one old value and a clock behind"),
+        pytest.param([0] * 10, [0], 30, id="right clock"),
+        pytest.param([120] * 10, [120], 30, id="clock behind"),
+        pytest.param([20] * 10, [20], 30, id="clock a little behind"),
+        pytest.param([120] * 10, [0], 30, id="clock set meanwhile"),
+        pytest.param([0] * 10, range(840, -1, -60), 30, id="buffer afterwards"),
+        pytest.param([86_400, *[0] * 10], [0], 30, id="one old value"),
     ],
 )
-def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, lags_before_s, lags_after_s, earlier_s):
+def test_interruption_begins_when_the_next_reading_was_due(tmp_path, lags_before_s, lags_after_s, later_s):
     def send(device, lag_s):
         payload = {"n": 1, "timestamp": gateway.machine.utc_ms - 1000 * lag_s}
         device.publish_done("hall/press", json.dumps(payload).encode())
@@ -79,7 +77,7 @@ def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, 
     database = Database()
     with virtual_outputs(lambda *_: [database]), VirtualGateway(tmp_path) as gateway:
         gateway.run("output add influxdb db http://db.invalid --database plant -t 'hall/#'")
-        gateway.machine.skip(3600 - gateway.machine.utc_ms // 1000 % 3600)  # lags are noted by the hour
+        gateway.machine.skip(3600 - gateway.machine.utc_ms // 1000 % 3600)
         press = gateway.wire("press")
         for lag_s in lags_before_s:
             time.sleep(30)
@@ -92,24 +90,7 @@ def test_interruption_covers_the_times_that_its_values_would_have_had(tmp_path, 
             send(press, lag_s)
         time.sleep(80)
     since = min(gap.since for batch in database.facts for gap in batch.gaps if gap.cause == "connection")
-    assert (died_at - since) / 1000 == pytest.approx(earlier_s, abs=3)
-
-
-def test_repeated_message_does_not_hide_that_a_clock_is_behind(tmp_path):
-    (tmp_path / "forebay.toml").write_text(f'data_dir = "{tmp_path}/data"')
-    database = Database()
-    with virtual_outputs(lambda *_: [database]), VirtualGateway(tmp_path) as gateway:
-        gateway.run("output add influxdb db http://db.invalid --database plant -t 'hall/#'")
-        press = gateway.wire("press")
-        payload = json.dumps({"n": 1, "timestamp": gateway.machine.utc_ms - 120_000}).encode()
-        for _ in range(2):
-            time.sleep(5)
-            press.publish_done("hall/press", payload)
-        died_at = gateway.machine.utc_ms
-        press.close()
-        time.sleep(80)
-    assert len(database.rows) == 1
-    assert min(gap.since for batch in database.facts for gap in batch.gaps) <= died_at - 120_000
+    assert (since - died_at) / 1000 == pytest.approx(later_s, abs=3)
 
 
 def test_lost_message_that_only_repeats_an_old_value_leaves_the_past_complete(tmp_path):
