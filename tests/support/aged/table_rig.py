@@ -17,6 +17,7 @@ from tests.support.aged.virtual_outputs import virtual_outputs
 from tests.support.peers.memory_output import Database
 
 _POINT = re.compile(r",topic=([^,]+),metric=([^, ]+)\S* (\S+) (\d+)")
+SERIES_END_S = 150  # after which the series of a device that has left are ended, also after a restart
 
 
 class Table(Database):
@@ -98,7 +99,7 @@ class Plant(contextlib.ExitStack):
     def repair(self, name):
         """Return the rows before the database has lost them all, and after its repair."""
         table = self.tables[name]
-        time.sleep(20)
+        time.sleep(SERIES_END_S)
         before = table.stored
         assert before
         table.lose_all()

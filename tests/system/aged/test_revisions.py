@@ -65,7 +65,7 @@ def test_edit_of_a_stopped_gateway_begins_a_revision(plant):
     before, after = plant.repair("db")  # it also gets the retained message, as a current value
     assert after == before
     send(plant, 2)
-    assert energy(plant) == [("kwh", 1), ("A7/kwh", 2)]
+    assert energy(plant) == [("kwh", 1), ("kwh", None), ("A7/kwh", 2)]
 
 
 @only_new
@@ -86,11 +86,11 @@ def test_resend_corrects_its_period_and_a_repair_keeps_that(plant):
     for database in ("db", "spare"):
         before, after = plant.repair(database)
         assert after == before
-    assert energy(plant, "spare") == [("kwh", "1kWh"), ("kwh", "2kWh"), ("kwh", "3kWh")]
+    assert energy(plant, "spare") == [("kwh", "1kWh"), ("kwh", "2kWh"), ("kwh", "3kWh"), ("kwh", None)]
 
     plant.run("undo")
     plant.run("resend db --since 1h --reread meter", None)
-    assert energy(plant) == [("kwh", "1kWh"), ("kwh", "2kWh"), ("kwh", "3kWh")]
+    assert energy(plant) == [("kwh", "1kWh"), ("kwh", "2kWh"), ("kwh", "3kWh"), ("kwh", None)]
 
 
 @only_new

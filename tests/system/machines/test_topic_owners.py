@@ -82,7 +82,7 @@ def test_a_stray_message_leaves_a_machine_its_rows_and_the_health_names_both(pla
         assert second_senders(plant) == [f"{stranger} publishes on the topics of saw ({topic})"]
         assert [name for name, topics in listed(plant).items() if topic in topics] == ["saw"]
         plant.restart()
-    assert [row for row in rows(plant, topic) if row[2] != "good"] == [("temp", 99, "uncertain")]
+    assert [row for row in rows(plant, topic) if row[2] == "uncertain"] == [("temp", 99, "uncertain")]
     plant.run("source topics saw")
 
     plant.run(f"source assign {stranger} --to owner")
@@ -236,9 +236,10 @@ def test_a_change_for_a_shared_login_does_not_merge_its_machines(plant, line, co
     done = plant.run(f"source {line}", code)
     assert "plug1, plug2, plug3" in done.out + done.err
     run_plugs(plant)
-    for number, power in ((1, 10), (2, 20), (3, 20)):
-        topic = f"plant/plug{number}/SENSOR"
-        assert values(plant, topic, "power")[-1] == power and stored_machine(plant, topic)[0] == f"plug{number}"
+    topics = [f"plant/plug{number}/SENSOR" for number in (1, 2, 3)]
+    assert [values(plant, topic, "power")[-1] for topic in topics] == [10, 20, 20]
+    assert [stored_machine(plant, topic)[0] for topic in topics] == ["plug1", "plug2", "plug3"]
+    for number in (1, 2, 3):
         tags = plant.gateway.json(f"source tags plug{number}")["rows"]
         assert [row["cells"]["unit"] for row in tags] == ["", "" if code else "V"]
 
