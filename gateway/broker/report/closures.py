@@ -1,7 +1,7 @@
 """What has been done about gaps: an operator has acknowledged them, or a resend has filled them.
 
 A closure lists its gaps as they were at the time, so that a later loss in the same range is open again. Closures have
-rows of their own.
+rows of their own. An entry with the cause UNCOLLECTED is a filter and a period that a resend has delivered in full.
 """
 
 import json
@@ -19,6 +19,7 @@ from gateway.common.status.report import Acknowledgement
 CLOSED_PREFIX: Final = PREFIX + "closed "
 FILLING_PREFIX: Final = PREFIX + "filling "  # the destination has yet to acknowledge the copies
 IGNORED_KEY: Final = PREFIX + "ignored"
+CURRENT_VALUES: Final = "current_values"  # in place of a cause: the destination has got those of the source
 BYTES_MAX: Final = 1_048_576  # beyond it, the oldest closures are deleted
 IGNORED_MAX: Final = 1000
 UNFINISHED: Final = 2**62  # as ``copies_end``: the gateway is still repairing an output's database

@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, final
 
 from gateway.broker.machines import sources
-from gateway.broker.report.state import NEVER, Taken
+from gateway.broker.report.closures import Closed
+from gateway.broker.report.state import NEVER, Destination, Taken
 from gateway.common.base.acl import covers
 from gateway.common.base.decoded_topics import sources_of
 from gateway.common.base.destinations import DECODED_ID, HOST_STREAM_ID, MAPPING_ID
@@ -16,6 +17,7 @@ from gateway.common.base.topics import overlap
 from gateway.common.settings.groups.collector import host_topics
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings
+from gateway.common.status.report import UNCOLLECTED
 from gateway.common.util.filter_index import FilterIndex
 from gateway.common.util.periods import divided, joined
 
@@ -99,12 +101,25 @@ class Coverage:
 
         The counts do not tell on which of its topics a node has sent, so only all of them are proof.
         """
-        lacking = (span for filter in _filters_of(source) for span in _outside(self._spans(filter, True), first, last))
+        lacking = (span for filter in _filters_of(source) for span in outside(self._spans(filter, True), first, last))
         return joined(lacking, 1)
 
     def _spans(self, filter: str, whole: bool) -> Iterator[CoveredSpan]:
         yield from self._direct.spans(filter, whole)
         yield from _common(self._decoded.spans(filter, whole), list(self._decoder.spans(filter, whole)))
+
+
+def given_to(destination: Destination, delivered: Closed) -> list[Taken]:
+    """Return its subscriptions, each with both its times, and the periods that resends have delivered to it."""
+    taken = destination.taken or map(Taken, destination.topics)
+    start, end = destination.start, destination.end or NEVER
+    given = [own._replace(first=own.first or start, last=min(own.last or NEVER, end)) for own in taken]
+    return given + resent_to(destination, delivered)
+
+
+def resent_to(destination: Destination, delivered: Closed) -> list[Taken]:
+    entries = delivered.of_cause(UNCOLLECTED)
+    return [Taken(entry.source, (), entry.first, entry.last) for entry in entries if entry.id == destination.id]
 
 
 def as_declared(name: str, taken: Iterable[Taken], settings: Settings) -> Iterable[Taken]:
@@ -114,12 +129,10 @@ def as_declared(name: str, taken: Iterable[Taken], settings: Settings) -> Iterab
     topics = host_topics(settings.collector, settings.primary_host_id) if name == HOST_STREAM_ID else ()
     if not topics:
         return taken
-    return [
-        own._replace(filter=both) for own in taken for topic in topics if (both := _intersection(own.filter, topic))
-    ]
+    return [own._replace(filter=both) for own in taken for topic in topics if (both := intersection(own.filter, topic))]
 
 
-def _intersection(first: str, other: str) -> str:
+def intersection(first: str, other: str) -> str:
     """Return the filter of the topics that both match, or ""."""
     if not overlap(first, other):
         return ""
@@ -153,7 +166,7 @@ def _filters_of(source: str) -> tuple[str, ...]:
     return _data_filters(*node.split("/")) if node else (source,)
 
 
-def _outside(spans: Iterable[CoveredSpan], first: int, last: int) -> list[CoveredSpan]:
+def outside(spans: Iterable[CoveredSpan], first: int, last: int) -> list[CoveredSpan]:
     """Return the parts of a period that no span covers, not even at their ends."""
     _, between = divided((first - 1, last + 1), spans)
     return [(start + 1, end - 1) for start, end in between if end - start > 1]

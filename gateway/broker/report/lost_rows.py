@@ -64,6 +64,12 @@ class LostRows:
             self._ledger.closures.add(Closure([gap], BY, last, copies_end=UNFINISHED))
             self._ledger.store_soon()
 
+    def note_given(self, client_id: str, filters: Iterable[str], cause: str, first: int, last: int) -> None:
+        """It counts once the destination has acknowledged what is queued now."""
+        for destination in self._named(client_id):
+            if entries := [ClosedGap(destination.id, filter, cause, first, last, 0) for filter in filters]:
+                self._ledger.closures.add(Closure(entries, BY, last, copies_end=self._ledger.port.next_offset()))
+
     def restored(self, client_id: str, backup_at: int) -> None:
         for destination in self._named(client_id):
             misdated.record_restored(self._ledger, destination, backup_at)

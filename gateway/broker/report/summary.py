@@ -6,6 +6,7 @@ destination's verdict is the worst that its gaps and its backlog give.
 
 import gc
 from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
 from functools import cache
 from typing import Final, NamedTuple, final
 
@@ -14,6 +15,7 @@ from gateway.broker.core.model.outcomes import SENT as SENT_TOTAL
 from gateway.broker.machines import sources
 from gateway.broker.report.attribution import Attribution, reads_any
 from gateway.broker.report.closures import FILLING_PREFIX, Closed, ClosedGap, entry_of
+from gateway.broker.report.coverage import resent_to
 from gateway.broker.report.period_records import PADDING_MS, PeriodRecords, shown_source
 from gateway.broker.report.planned import divide
 from gateway.broker.report.query import NO_END, Query, StoredReport, UnknownDestinationError
@@ -233,8 +235,13 @@ class _Summary:
         rows = self._rows(selected, index, interrupted)
         counted = self._counted(selected, period.gaps, index)
         if query.destination:
-            gaps = list(index.concerning(selected))
-            interruptions = list(set(interrupted.concerning(map(_life, selected))))
+            lives = selected + [
+                replace(destination, topics=[given.filter], start=given.first, end=given.last, missing={})
+                for destination in selected
+                for given in resent_to(destination, self.records.filled)
+            ]
+            gaps = list(index.concerning(lives))
+            interruptions = list(set(interrupted.concerning(map(_life, lives))))
             verdicts = [*(row["verdict"] for row in rows), _verdict_of(gaps)]
             if not rows:
                 verdicts.append(UNKNOWN)
@@ -274,6 +281,9 @@ class _Summary:
         interruptions = [gap for gap in recorded if gap.id == INTERRUPTIONS and gap.cause != CRASH] + ongoing
         gaps = [gap for gap in recorded if gap.id != INTERRUPTIONS] + self.records.downtime(interruptions)
         gaps += [gap._replace(id=ALL) for gap in interruptions if gap.cause == INPUT_SHORTFALL]
+        for id, source, cause, first, last, _ in set(self.records.filled.of_cause(NO_RECORDS)):  # found by a resend
+            if self.records.touches(first, last) and self._attribution.is_from_source(id, source):
+                gaps.append(Gap(id, source, cause, UNCERTAIN, first, last, 0, 0))
         return _Period(
             gaps=gaps,
             interruptions=interruptions,

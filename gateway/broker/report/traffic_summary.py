@@ -9,8 +9,9 @@ from operator import add
 
 from gateway.broker.core.model.traffic import wider
 from gateway.broker.machines import sources
-from gateway.broker.report.coverage import Coverage, as_declared
-from gateway.broker.report.state import NEVER, RESUBSCRIBE_MS, Destination, Taken, stored_destinations
+from gateway.broker.report.closures import Closed
+from gateway.broker.report.coverage import Coverage, as_declared, given_to
+from gateway.broker.report.state import RESUBSCRIBE_MS, Taken, stored_destinations
 from gateway.broker.report.traffic import Run, TrafficRow
 from gateway.common.base.acl import covers
 from gateway.common.base.decoded_topics import sources_of
@@ -174,21 +175,16 @@ def _coverage(report: Report, stored: Mapping[str, bytes], settings: Settings) -
     reported = {row["name"] for row in report["destinations"] if row["kind"] != SERVICE and not row.get("ignored")}
     taken: list[Taken] = []
     read: dict[str, list[Taken]] = {}
+    delivered = Closed(stored, True)
     for destination in stored_destinations(stored).values():
+        # The recorder sees a subscription a moment after it has begun.
+        given = [own._replace(first=own.first - RESUBSCRIBE_MS) for own in given_to(destination, delivered)]
         if destination.name in reported:
-            owed = as_declared(destination.name, _taken_by(destination), settings)
+            owed = as_declared(destination.name, given, settings)
             taken += (own for own in owed if own.first <= report["to"] and own.last >= report["from"])
         elif destination.kind == SERVICE:
-            read[destination.name] = list(_taken_by(destination))
+            read[destination.name] = given
     return Coverage(taken, settings, read)
-
-
-def _taken_by(destination: Destination) -> Iterator[Taken]:
-    """The recorder sees a subscription a moment after it has begun."""
-    for filter, denied, first, last in destination.taken or map(Taken, destination.topics):
-        yield Taken(
-            filter, denied, (first or destination.start) - RESUBSCRIBE_MS, min(last or NEVER, destination.end or NEVER)
-        )
 
 
 def _uncollected(

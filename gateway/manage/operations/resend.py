@@ -8,13 +8,14 @@ from pathlib import Path
 from typing import Final
 
 from gateway.broker.core.model.outcomes import LATE_MS, LOST
-from gateway.broker.machines.known_sources import stored_sources
-from gateway.broker.machines.sources import ANY, collects, concerns, node_of
+from gateway.broker.machines.known_sources import is_not_added, stored_sources
+from gateway.broker.machines.sources import ANY, collects, common, concerns, node_of
 from gateway.broker.report import summary
-from gateway.broker.report.closures import ClosedGap, entry_of
+from gateway.broker.report.closures import Closed, ClosedGap, entry_of
+from gateway.broker.report.coverage import given_to, intersection, outside
 from gateway.broker.report.query import StoredReport
 from gateway.broker.report.records import Gap
-from gateway.broker.report.state import has_undeclared, stored_destinations
+from gateway.broker.report.state import NEVER, Taken, has_undeclared, stored_destinations
 from gateway.broker.report.traffic_summary import seen_in
 from gateway.broker.store.admin.history_files import why_not_other_folder
 from gateway.common.auth.tokens import ADMIN, OPERATOR
@@ -40,10 +41,12 @@ from gateway.common.status.report import (
     CRASH,
     GATEWAY_DOWN,
     NO_DESTINATION,
+    NO_RECORDS,
     NO_SESSION,
     REJECTED,
     REMOVED,
     RESTORE,
+    UNCOLLECTED,
     UNREAD,
     UNSUBSCRIBED,
     GapRow,
@@ -304,11 +307,11 @@ def _result(gateway: Gateway, state: Resend, before: StoredReport) -> Resend:
     found = summary.summarize(before, query)
     running_since = _after_downtime(start, found["interruptions"])
     counted = [(name, gap) for name, gap in summary.to_fill(before, query) if _has_topics_of(gap, state)]
-    outside = _causes_outside_log(gateway, state, before)
+    unlogged = _causes_outside_log(gateway, state, before)
     fillable = [
         (name, gap)
         for name, gap in counted
-        if gap.cause not in outside and _is_covered(gap, _without_crashes(state, name, gap, found["gaps"]))
+        if gap.cause not in unlogged and _is_covered(gap, _without_crashes(state, name, gap, found["gaps"]))
     ]
     holes = list(state["not_stored"])  # while an output is removed, the history keeps even the topics that nobody takes
     if (kept_since := state.get("kept_since", 0)) > running_since + _SETUP_MS:  # it has got a topic later
@@ -322,7 +325,7 @@ def _result(gateway: Gateway, state: Resend, before: StoredReport) -> Resend:
     state["gaps"] = [
         gap
         for gap in found["gaps"]
-        if gap["cause"] in outside
+        if gap["cause"] in unlogged
         and gap["to"] + LATE_MS >= start
         and _may_have_topics_of(gap, state)
         and (gap["destination"] in state["queues"] or (gap["destination"] is None and gap["source"] == ANY))
@@ -331,11 +334,39 @@ def _result(gateway: Gateway, state: Resend, before: StoredReport) -> Resend:
     state["unlogged"] = sum(row["sent"] for row in own)
     covered = [(name, gap) for name, gap in fillable if gap.cause == NO_DESTINATION or _is_covered(gap, state)]
     _fill(gateway, state, covered)
-    if REMOVED not in outside:
+    if not state["error"] and not _leaves_out(state):
+        _note_given(gateway, state, before)
+    if REMOVED not in unlogged:
         _fill_removals(gateway, state, holes, summary.removal_gaps(before, query))
     if state.get("unnamed_as_gaps"):
         _replace_unnamed(gateway, state, counted, covered)
     return state
+
+
+def _note_given(gateway: Gateway, state: Resend, stored: StoredReport) -> None:
+    """Record what the copies cover. A hole of the history from before a destination existed becomes its gap."""
+    holes = [(hole["from"], hole["to"]) for hole in state["not_stored"]]
+    everyone, delivered = stored_destinations(stored.rows).values(), Closed(stored.rows, True)
+    kept = [Taken(ANY, (), state.get("kept_since", 0), NEVER)]
+    if "kept_since" in state:  # before then, the history has only what was added, or what another output took
+        added = [one for login, one in stored_sources(read_facts(gateway)["known"]).items() if not is_not_added(login)]
+        kept += [Taken(name, (), topic.first, NEVER) for source in added for name, topic in source.topics.items()]
+        kept += [own for one in everyone if output_name(one.name) for own in given_to(one, delivered)]
+    for destination in (one for one in everyone if one.name in state["queues"]):
+        taken = [own.filter for own in destination.taken if not own.last and not own.denied]
+        chosen = [intersection(own, only) for own in taken for only in state.get("only_topics", [ANY])]
+        entries = {
+            ClosedGap(destination.id, resent, UNCOLLECTED, first, last, 0)
+            for own in kept
+            for resent in filter(None, (intersection(own.filter, wanted) for wanted in chosen if wanted))
+            for first, last in outside(holes, max(own.first, state["from"]), min(own.last, state["to"]))
+        }
+        entries |= {
+            ClosedGap(destination.id, common(chosen), NO_RECORDS, first, min(last, destination.start), 0)
+            for first, last in holes
+            if state["from"] < first < destination.start
+        }
+        close_gaps(gateway, sorted(entries), filled=True)
 
 
 def _causes_outside_log(gateway: Gateway, state: Resend, stored: StoredReport) -> tuple[str, ...]:

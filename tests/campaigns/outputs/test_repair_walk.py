@@ -182,7 +182,7 @@ class Walk(contextlib.ExitStack):
         since, until = (f"(extract(epoch FROM {column}) * 1000)::bigint" for column in ("since", "until"))
         columns = f"kind, topic, cause, {since}, {until}, filled"
         query = f"SELECT {columns} FROM forebay_values_gaps WHERE writer = 'output:{self.output}'"
-        assert set(self.server.query(query, self.database)) == reported
+        assert set(self.server.query(f"{query} AND cause <> 'uncollected'", self.database)) == reported
 
     def check(self):
         stored, gaps = self.stored(self.database), self.gateway.json("report --since 399d")["gaps"]

@@ -8,7 +8,7 @@ import pytest
 from gateway.manage.operations import trend
 from tests.support.aged.virtual_gateway import VirtualGateway
 from tests.support.peers.databases import PASSWORD, Postgres
-from tests.system.lines.fleet_rig import CENTRAL, NAMES, Fleet, send
+from tests.system.lines.fleet_rig import CENTRAL, LINES, NAMES, Fleet, send
 
 pytestmark = pytest.mark.timeout(300)
 LINE, OTHER = NAMES
@@ -124,3 +124,9 @@ def test_line_is_unknown_while_the_central_database_is_not_given_its_topic(fleet
         run(60, **wires)
     assert [is_complete(fleet, LINE, "plant/press", moment) for moment in moments] == [True, False, True]
     assert all(is_complete(fleet, LINE, "plant/oven", moment) for moment in moments)
+
+    fleet.add_output(fleet.central, LINES, "later")
+    fleet.central.run(f"resend later --since {moments[2] - 5000} --until {moments[2] + 10_000}", None)
+    run(60, **wires)
+    moments = [moments[0], moments[2], moments[2] + 20_000, fleet.machine.utc_ms - 45_000]
+    assert [is_complete(fleet, LINE, "plant/oven", moment, LINES) for moment in moments] == [False, True, False, True]

@@ -9,6 +9,7 @@ from typing import Final, cast, final
 from gateway.broker.features.line_port import LinePort
 from gateway.broker.features.resend_port import ResendPort
 from gateway.broker.machines.sources import ANY
+from gateway.broker.report.closures import Closed
 from gateway.broker.report.ledger_writer import KEEP_MS
 from gateway.broker.report.query import Query, StoredReport
 from gateway.broker.report.recorder import Recorder
@@ -18,9 +19,10 @@ from gateway.broker.services.base import Context
 from gateway.broker.services.facts import gaps, waiting
 from gateway.broker.services.facts.from_lines import GapsByGateway, by_gateway
 from gateway.broker.services.facts.uncollected import uncollected_in
+from gateway.common.base.destinations import OUTPUT, destination_of
 from gateway.common.settings.table import Settings
 from gateway.common.status.facts import Complete, Fact, Gap, Machine, Sweep
-from gateway.common.status.report import InterruptionRow, Report
+from gateway.common.status.report import NO_DESTINATION, InterruptionRow, Report
 from gateway.common.util.threads import in_thread
 
 PERIOD_MS: Final = KEEP_MS - 86_400_000  # a longer one would have a gap for the records that have expired
@@ -140,6 +142,13 @@ class Feed:
         devices = recorder.presences.devices_by_topic()
         return gaps.gaps_in(report, self._writer, self._context.machine_records(), self._settings(), devices)
 
+    def _writers(self, recorder: Recorder, destination: Destination) -> list[Destination]:
+        """Add the removed ones that may have had its database. Their own facts stand for their time."""
+        kind, everyone = destination_of(self._writer).kind, recorder.ledger.destinations.by_id.values()
+        if kind == OUTPUT and not self._context.has_predecessor(self._writer):
+            return [destination]
+        return [destination, *(one for one in everyone if one.end and destination_of(one.name).kind == kind)]
+
     async def _read_gaps(self, recorder: Recorder, destination: Destination, query: Query) -> None:
         live = recorder.snapshot()
         stored = StoredReport({key: base64.b64decode(data) for key, data in live["rows"]}, live["now"], [])
@@ -147,6 +156,11 @@ class Feed:
         now = self._context.turn.now()
         self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
         sources = (sent.topic for sent in self._context.machine_records().sent_within(ANY))
-        with_lines = chain(sources, self._lines.series().by_source)
-        report["interruptions"] += uncollected_in(destination.taken, with_lines, self._settings(), self._context.utc())
+        sources_with_lines = chain(sources, self._lines.series().by_source)
+        writers, delivered = self._writers(recorder, destination), Closed(stored.rows, True)
+        first = max(recorder.ledger.marks.mark.first, recorder.ledger.state.expired)
+        report["interruptions"] = [row for row in report["interruptions"] if row["cause"] != NO_DESTINATION]
+        report["interruptions"] += uncollected_in(
+            writers, delivered, sources_with_lines, self._settings(), first, stored.now
+        )
         self._recorded_gaps, self._records_from = self._gaps_in(recorder, report), report["from"]

@@ -11,6 +11,7 @@ from gateway.broker.services.outputs.reach import Former, Reach
 from gateway.broker.services.outputs.record import Loss, OutputRecord
 from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
+from gateway.common.status.report import UNCOLLECTED
 from gateway.common.util.periods import Period
 from gateway.common.util.safe_csv import utc_text
 lazy from gateway.broker.services.resend.job import ResendJob
@@ -94,6 +95,9 @@ class Repair:
         self.reach.reach_back(former.stored_until)
         if recorder is None or self.record.loss is None:
             return
+        recorder.lost_rows.note_given(
+            self._queue, self.reach.filters, UNCOLLECTED, former.stored_until, self._context.utc()
+        )
         was_uncollected = self._port.kept_since([self._queue]) > former.left_at
         if was_uncollected and (may_bypass_history or recorder.lost_rows.had_undeclared(former.left_at)):
             self.record.loss.lacking.append((former.left_at, max(self.reach.since, former.left_at)))

@@ -61,6 +61,7 @@ class Outputs(Supervisor[OutputRow, _Output]):
         self._databases = Databases(context)
         self._removed_at: dict[str, LogPosition] = {}  # by name: how far its queue was stored, until its process ends
         context.note_resent, context.note_current_values = self._note_resent, self._note_current_values
+        context.has_predecessor = lambda queue: bool(self._repairs[output_name(queue)].reach.former_filters)
 
     def configure(self, settings: Settings) -> None:
         names = {row.name for row in settings.output}

@@ -8,6 +8,8 @@ from typing import Final, final
 
 from gateway.broker.core.model.message import UNDATED, Message
 from gateway.broker.features.resend_port import ResendPort
+from gateway.broker.machines.sources import of_topic
+from gateway.broker.report.closures import CURRENT_VALUES
 from gateway.broker.report.traffic import TrafficRow
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend.intake import NewTopics
@@ -18,6 +20,7 @@ from gateway.common.settings.groups.output import OutputRow
 from gateway.common.util.threads import in_thread
 
 ROOM_MS: Final = 600_000  # how long the destination's queue may have no room
+NOTED_MAX: Final = 2000  # sources whose values the report knows to be current
 COUNTED_WITHIN_MS: Final = 10_000  # after its arrival, since a message may first wait for the store
 
 
@@ -51,12 +54,17 @@ class CurrentValues:
         self._waits = Waits(context.turn, lambda: None)
         self._retained = [] if output is None else [self._port.retained_now(filter) for filter in topics.filters]
         self._arrivals: set[int] = set()  # of the queued values, in UTC ms
+        self._sources: set[str] = set()  # likewise
+        self._created = context.utc()
         self._nodes = NodeValues(context, queue, topics, self._enqueue)
 
     async def send(self) -> None:
         try:
             await self._send_retained()
             await self._nodes.send()
+            if (recorder := self._context.recorder) is not None:
+                noted = sorted(self._sources)[:NOTED_MAX]
+                recorder.lost_rows.note_given(self._queue, noted, CURRENT_VALUES, self._created, self._created)
         except StoppedError as error:
             self._context.log.warning(f"{self._queue} lacks the values that have not changed: {error}")
         except Exception as error:
@@ -97,4 +105,5 @@ class CurrentValues:
         await self._waits.until_clear(obstacle, ROOM_MS)
         if (target := port.target(self._queue, topic)) is not None:
             self._arrivals.add(port.queue(target, original, copy, False, now()).arrived_utc)
+            self._sources.add(of_topic(topic))
             self._context.turn.touch()

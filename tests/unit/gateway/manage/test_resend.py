@@ -24,6 +24,7 @@ SETTINGS = SimpleNamespace(destinations=[], uplink=[], collector=[])
 def without_records(monkeypatch):
     monkeypatch.setattr(resend, "read_stored", lambda _: StoredReport({}, 1, []))
     monkeypatch.setattr(resend, "_RESTART_S", 0)
+    monkeypatch.setattr(resend, "close_gaps", lambda *_, **__: None)
     monkeypatch.setattr(resend, "traffic_rows", lambda _: [])
     monkeypatch.setattr(resend, "read_facts", lambda _: NO_FACTS)
     monkeypatch.setattr(resend, "query_of", lambda *_: Query(0))
@@ -42,6 +43,9 @@ def gateway(folder, done, error=None):
             "from": 0,
             "to": 9000,
             "fills": 0,
+            "error": "",
+            "expired": 0,
+            "unnamed": 0,
             "kept_since": 5000,
             "not_stored": [{"from": 8000, "to": 9000}],
         }
