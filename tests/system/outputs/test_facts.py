@@ -121,7 +121,7 @@ def test_labels_and_gaps_follow_the_gateway_and_return_after_a_restore(database,
         plc.send(mqtt.disconnect(4))
         node.close()
         time.sleep(90)
-        assert gaps_in(database, "north") == [("connection", True)]
+        assert sorted(gaps_in(database, "north")) == [("connection", True), ("offline", True)]
         rows, series = database.rows(), database.type == "influxdb" and database.query("SHOW SERIES")
 
         gateway.run("source set press --label 'Press \"1\"' --group 'Press shop'")

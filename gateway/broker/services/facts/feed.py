@@ -3,6 +3,7 @@
 import base64
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from itertools import chain
 from typing import Final, cast, final
 
@@ -28,6 +29,7 @@ from gateway.common.util.threads import in_thread
 PERIOD_MS: Final = KEEP_MS - 86_400_000  # a longer one would have a gap for the records that have expired
 REPORT_AGE_MS: Final = 60_000  # after which the report is built again, even if no record seems to have changed
 REPORT_SHARE: Final = 0.02  # of the time, at most, for building it
+WITHDRAWAL_MS: Final = 30  # between two withdrawals of awaited sources, for each open gap
 MACHINES_AGE_MS: Final = 3_600_000  # after which all are told again, since a retention may delete them
 
 
@@ -39,10 +41,14 @@ def _fingerprint(recorder: Recorder, destination: Destination) -> int:
     return hash(repr((recorded, lasting, destination.taken, ledger.closures.rows())))
 
 
-def _timed_report(stored: StoredReport, query: Query) -> tuple[Report, float]:
-    """Also return the CPU time that it took, in ms."""
+def _recorded_gaps(
+    stored: StoredReport, query: Query, uncollected: list[InterruptionRow], as_facts: Callable[[Report], set[Gap]]
+) -> tuple[set[Gap], int, float]:
+    """Also return where the records begin, and the CPU time that it took, in ms."""
     began = time.thread_time()
-    return summarize(stored, query), 1000 * (time.thread_time() - began)
+    report = summarize(stored, query)
+    report["interruptions"] = [row for row in report["interruptions"] if row["cause"] != NO_DESTINATION] + uncollected
+    return as_facts(report), report["from"], 1000 * (time.thread_time() - began)
 
 
 @final
@@ -60,10 +66,11 @@ class Feed:
         self._lines = context.turn.router.port(LinePort)
         self._told_machines: dict[str, Machine] = {}
         self._recorded_gaps: set[Gap] = set()
+        self._awaited: set[Gap] = set()
         self._told_gaps: GapsByGateway | None = None
         self._fingerprint: tuple[int, int] | None = None  # of the records and the machines behind the told gaps
         self._until = self._as_of = self._records_from = 0  # as last told
-        self._machines_due = self._report_due = self._report_allowed = 0  # monotonic ms
+        self._machines_due = self._report_due = self._report_allowed = self._withdrawal_allowed = 0  # monotonic ms
 
     def restart(self) -> None:
         """Tell everything again, because the receiver may lack some of it."""
@@ -96,7 +103,8 @@ class Feed:
             if is_outdated:
                 await self._read_gaps(recorder, destination, query)
                 self._fingerprint = fingerprint
-            found = by_gateway(self._recorded_gaps | self._gaps_of(recorder, awaited), self._lines.series())
+            self._follow_awaited(recorder, awaited, now)
+            found = by_gateway(self._recorded_gaps | self._awaited, self._lines.series())
             told, self._told_gaps = self._told_gaps, found
             facts += gaps.changes(None if told is None else told[""], found[""], self.told_gaps()[1])
         self._until = until if lost_since is None else min(until, max(lost_since - 1, 0))
@@ -133,14 +141,18 @@ class Feed:
             working_hours=tuple((row.topic, row.source.hours) for row in inputs if row.source.hours is not None),
         )
 
-    def _gaps_of(self, recorder: Recorder, interruptions: list[InterruptionRow]) -> set[Gap]:
-        if not interruptions:
-            return set()
-        return self._gaps_in(recorder, cast(Report, {"gaps": [], "interruptions": interruptions}))
-
-    def _gaps_in(self, recorder: Recorder, report: Report) -> set[Gap]:
+    def _as_facts(self, recorder: Recorder) -> Callable[[Report], set[Gap]]:
+        records, settings = self._context.machine_records(), self._settings()
         devices = recorder.presences.devices_by_topic()
-        return gaps.gaps_in(report, self._writer, self._context.machine_records(), self._settings(), devices)
+        return lambda report: gaps.gaps_in(report, self._writer, records, settings, devices)
+
+    def _follow_awaited(self, recorder: Recorder, rows: list[InterruptionRow], now: int) -> None:
+        """The withdrawal of one row writes all open gaps again. So with many of those, a row stays for longer."""
+        found = self._as_facts(recorder)(cast(Report, {"gaps": [], "interruptions": rows})) if rows else set()
+        if now >= self._withdrawal_allowed and not found >= self._awaited:
+            open_gaps = sum(gap.until is None for gap in self._recorded_gaps) + len(found)
+            self._awaited, self._withdrawal_allowed = set(), now + WITHDRAWAL_MS * open_gaps
+        self._awaited |= found
 
     def _writers(self, recorder: Recorder, destination: Destination) -> list[Destination]:
         """Add the removed ones that may have had its database. Their own facts stand for their time."""
@@ -152,15 +164,12 @@ class Feed:
     async def _read_gaps(self, recorder: Recorder, destination: Destination, query: Query) -> None:
         live = recorder.snapshot()
         stored = StoredReport({key: base64.b64decode(data) for key, data in live["rows"]}, live["now"], [])
-        report, spent_ms = await in_thread(lambda: _timed_report(stored, query))
-        now = self._context.turn.now()
-        self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)
         sources = (sent.topic for sent in self._context.machine_records().sent_within(ANY))
         sources_with_lines = chain(sources, self._lines.series().by_source)
         writers, delivered = self._writers(recorder, destination), Closed(stored.rows, True)
         first = max(recorder.ledger.marks.mark.first, recorder.ledger.state.expired)
-        report["interruptions"] = [row for row in report["interruptions"] if row["cause"] != NO_DESTINATION]
-        report["interruptions"] += uncollected_in(
-            writers, delivered, sources_with_lines, self._settings(), first, stored.now
-        )
-        self._recorded_gaps, self._records_from = self._gaps_in(recorder, report), report["from"]
+        uncollected = list(uncollected_in(writers, delivered, sources_with_lines, self._settings(), first, stored.now))
+        work = partial(_recorded_gaps, stored, query, uncollected, self._as_facts(recorder))
+        self._recorded_gaps, self._records_from, spent_ms = await in_thread(work)
+        now = self._context.turn.now()
+        self._report_due, self._report_allowed = now + REPORT_AGE_MS, now + int(spent_ms / REPORT_SHARE)

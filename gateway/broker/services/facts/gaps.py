@@ -134,7 +134,9 @@ def changes(told: set[Gap] | None, gaps: set[Gap], everything: Sweep) -> list[Ga
     if told is None:
         sweep: Sweep | None = everything
     else:
-        ends = [end_of(gap) for gap in told - gaps if end_of(gap) >= everything.since]
+        replaced = {(gap.since, gap.id) for gap in gaps - told}  # these are written over their former rows
+        withdrawn = (gap for gap in told - gaps if (gap.since, gap.id) not in replaced)
+        ends = [end_of(gap) for gap in withdrawn if end_of(gap) >= everything.since]
         sweep = everything._replace(since=min(ends)) if ends else None
     due = gaps - (told or set())
     if sweep is not None:
