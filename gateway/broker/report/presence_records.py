@@ -8,18 +8,16 @@ import contextlib
 import json
 import zlib
 from collections.abc import Callable
-from typing import Final, final
+from typing import final
 
 from gateway.broker.core.model.outcomes import UNCERTAIN
-from gateway.broker.core.model.presence import PROMPT_MS, RESTATED, Absence, Note, Presence
+from gateway.broker.core.model.presence import PROMPT_MS, RESTATED, RETURN_MS, Absence, Note, Presence
 from gateway.broker.core.model.rhythm import Rhythm
 from gateway.broker.machines import sources
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.records import ALL, key_of_note
-from gateway.broker.report.state import NEVER, PRESENCE_KEY
+from gateway.broker.report.state import NEVER, PRESENCE_KEY, Previous
 from gateway.common.status.report import CONNECTION, GATEWAY_DOWN
-
-RETURN_MS: Final = 130_000  # Paho's longest backoff is 120 s; a source that takes longer is taken to have been off
 
 
 @final
@@ -141,7 +139,7 @@ class PresenceRecords:
         state.absences, state.behind, entries = self.absences(), [], []
         for one in self._presences.all():
             margin_ms = max(one.timeout_ms(), PROMPT_MS)
-            entries.append((one.source, one.device, one.rhythm.pause, one.rhythm.repeats, margin_ms))
+            entries.append((one.source, one.device, one.rhythm.pause, one.rhythm.repeats, one.has_visited, margin_ms))
             is_behind = one.known_until() < utc - (0 if ledger.port.is_stopping() else margin_ms)
             if is_behind and not one.is_lost(utc):
                 state.behind.append(Absence(one.source, one.device, CONNECTION, one.known_until()))
@@ -149,23 +147,24 @@ class PresenceRecords:
         if row != self._row:
             self._row, ledger.archive.changes[PRESENCE_KEY] = row, row or None
 
-    def resume(self, saved: int, has_crashed: bool) -> None:
+    def resume(self, saved: int, previous: Previous) -> None:
         """A stop ends every presence. If a release without this record has run last, the row is out of date."""
         ledger, state, presences = self._ledger, self._ledger.state, self._presences
         presences.started, state.stopped_sources = ledger.utc(), []
-        entries: list[tuple[str, str | None, int, bool, int]] = []
+        entries: list[tuple[str, str | None, int, bool, bool, int]] = []
         with contextlib.suppress(ValueError, zlib.error):
             entries = json.loads(zlib.decompress(self._row)) if state.presence_since else []
-        for source, device, pause, repeats, margin_ms in entries:
-            self._expect(source, device, saved - margin_ms if has_crashed else saved).rhythm = Rhythm(pause, repeats)
+        for source, device, pause, repeats, has_visited, margin_ms in entries:
+            presence = self._expect(source, device, saved - margin_ms if previous.crashed else saved)
+            presence.rhythm, presence.has_visited = Rhythm(pause, repeats), has_visited
         for absence in state.behind:
             self._expect(absence.source, absence.device, absence.since)
         for absence in state.absences:
             self._expect(absence.source, absence.device, absence.since).ended_by = absence.cause
         self.retire(lambda source: source.endswith("#") and not sources.node_of(source))  # a filter is never heard
-        if not state.presence_since:
-            state.presence_since = presences.started
-            presences.unrecorded = {name: saved for name, _ in ledger.traffic.last_seen(ledger.port.offset_ms(), NEVER)}
+        if previous.crashed or (previous.alive and not state.presence_since):
+            presences.unrecorded_since = saved
+        state.presence_since = state.presence_since or presences.started
 
     def _expect(self, source: str, device: str | None, since: int) -> Presence:
         presence, started = self._presences.of(source, device, 0), self._presences.started

@@ -144,7 +144,7 @@ class Recorder:
     def _resume(self, previous: Previous, era: str) -> None:
         recorded_to = recover(self._ledger, self._clock, previous, era)
         self.previous_end = self._clock.missed.time(self.previous_end)
-        self.presences.resume(recorded_to, previous.crashed)
+        self.presences.resume(recorded_to, previous)
         # The ACL may have changed, and sessions expired, while the broker was down.
         self._reader.collected_at = recorded_to
         self.collect()

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Final
 
+from gateway.broker.core.model.presence import RETURN_MS
 from gateway.broker.machines.identity import Machines
 from gateway.broker.machines.sources import ANY
 from gateway.broker.report.period_records import PADDING_MS
-from gateway.broker.report.presence_records import RETURN_MS
 from gateway.common.base.wording import first_few
 from gateway.common.settings.groups.source_parts import node_filter
 from gateway.common.settings.table import Settings

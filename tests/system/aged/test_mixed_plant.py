@@ -140,7 +140,8 @@ class Plant:
     def blamed(self, since):
         """Return the machines of each event in the report, or "any"."""
         report, events = self.gateway.json(f"report --since {since}"), {}
-        for row in report["gaps"] + report["interruptions"]:
+        of_machines = [row for row in report["interruptions"] if row["machines"] != ["laptop"]]  # which has left
+        for row in report["gaps"] + of_machines:
             events.setdefault(row["event"], set()).update(row["machines"] or ["any"])
         return sorted(map(sorted, events.values()))
 

@@ -7,8 +7,8 @@ import zlib
 
 import pytest
 
+from gateway.broker.core.model.presence import RETURN_MS
 from gateway.broker.history.keeper import Keeper
-from gateway.broker.report.presence_records import RETURN_MS
 from gateway.broker.services.series.lost_sources import UNKNOWN_MS
 from gateway.broker.services.series.state import Ended, State
 from sparkplug.datatypes import DataType

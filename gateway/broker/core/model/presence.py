@@ -28,6 +28,7 @@ RESTATED: Final = "restated"  # at the end of this time, the source has stated a
 
 _NEVER: Final = 1 << 60
 SOURCES_MAX: Final = 20_000  # beyond it, those that were heard longest ago are given up
+RETURN_MS: Final = 130_000  # Paho's longest backoff is 120 s; a source that takes longer is taken to have been off
 PAUSES: Final = 3
 HOLD_MS_MIN: Final = 3000
 PROMPT_MS: Final = 6000  # a reading that arrives later has waited in a buffer
@@ -101,7 +102,7 @@ class Presence:
         self.silence_ms: i64 = 0  # as declared
         self.rhythm = Rhythm()
         self.carrier: Carrier | None = None
-        self.has_stayed: bool = False  # the carrier before that was no mere visit
+        self.has_visited: bool = False  # the carrier before that was a mere visit
         self.since = since  # its first reading
         self.settled = since  # before this time, it was known, or has an interruption
         self.ended_by: str = ""  # since ``settled``, it is unknown for this cause
@@ -117,12 +118,20 @@ class Presence:
     def is_paced(self) -> bool:
         return self.rhythm.repeats and self.rhythm.pause > 0 and self.may_hold
 
-    def hold_ms(self) -> i64:
+    def is_sleeper(self) -> bool:
         carrier = self.carrier
-        is_sleeper = self.may_hold and not self.has_stayed and (carrier is None or carrier.is_visit())
-        if not (self.is_paced() or is_sleeper):
+        return self.may_hold and self.has_visited and (carrier is None or carrier.is_visit())
+
+    def hold_ms(self) -> i64:
+        if not (self.is_paced() or self.is_sleeper()):
             return 0
-        return self.silence_ms or (max(PAUSES * self.rhythm.pause, HOLD_MS_MIN) if self.rhythm.pause else 0)
+        return max(PAUSES * self.rhythm.pause, HOLD_MS_MIN) if self.rhythm.pause else self.silence_ms
+
+    def longest_pause_ms(self) -> i64:
+        """Return within how long its next reading shows that it has held. A lost connection voids its ``silence``."""
+        carrier = self.carrier
+        may_pause = self.is_sleeper() or (self.is_paced() and carrier is not None and not carrier.ended_by)
+        return max(self.hold_ms(), self.silence_ms if may_pause else 0)
 
     def known_until(self) -> i64:
         if self.ended_by:
@@ -149,7 +158,7 @@ class Presence:
         return carrier.timeout_ms() if carrier is not None and self.is_carried() and not self.lag_ms else 0
 
     def is_overdue(self, utc: i64) -> bool:
-        return utc >= self.arrived + self.hold_ms() + PAUSES * self.lag_ms
+        return utc >= self.arrived + self.longest_pause_ms() + PAUSES * self.lag_ms
 
     def is_carried(self) -> bool:
         carrier = self.carrier
@@ -184,7 +193,7 @@ class Presences:
     def __init__(self) -> None:
         self.by_source: dict[str, dict[str | None, Presence]] = {}  # and by device
         self.started: i64 = 0  # this run of the gateway
-        self.unrecorded: dict[str, int] = {}  # the sources of a run that has stored no presence, and its end
+        self.unrecorded_since: i64 = 0  # the last run may have had further sources, which it has not stored
         self._count: int = 0
         self._notes: list[Note] = []
         self._filling: dict[Presence, Note] = {}
@@ -205,8 +214,9 @@ class Presences:
                 self.forget(devices[None], since)
         if self._count >= SOURCES_MAX:
             self._give_up_oldest(since)
-        presence = Presence(source, device, self.unrecorded.get(source, int(since)))
-        presence.ended_by = GATEWAY_DOWN if source in self.unrecorded else ""
+        may_be_returning = self.unrecorded_since > 0 and since <= self.started + RETURN_MS
+        presence = Presence(source, device, self.unrecorded_since if may_be_returning else since)
+        presence.ended_by = GATEWAY_DOWN if may_be_returning else ""
         presence.silence_ms = self._silence_of(source)
         if is_of_node and device is not None:
             presence.node = self.of(source, None, since)
@@ -225,12 +235,13 @@ class Presences:
         is_first = former is None and not presence.ended_by
         if not is_first and not (carrier is former and presence.is_carried()):
             is_due = utc - time <= PROMPT_MS or not (presence.ended_by or presence.is_overdue(utc))
-            hold_ms = 0 if presence.ended_by else presence.hold_ms()
-            has_held = is_due and hold_ms > 0 and time <= max(presence.stated_at, presence.settled) + hold_ms
+            pause_ms = 0 if presence.ended_by else presence.longest_pause_ms()
+            has_held = is_due and pause_ms > 0 and time <= max(presence.stated_at, presence.settled) + pause_ms
             if not has_held:
                 self._interrupt(presence, max(time, self.started) if is_due else utc)
-        if carrier is not former:
-            presence.carrier, presence.has_stayed = carrier, former is not None and not former.is_visit()
+        if carrier is not former and former is not None:
+            presence.has_visited = former.is_visit()
+        presence.carrier = carrier
 
     def read(self, presence: Presence, carrier: Carrier, own_time: i64, utc: i64) -> bool:
         """Take a source's newest reading, and tell whether it has kept the pace. One that is sent again counts now."""
@@ -341,7 +352,7 @@ class Presences:
 
     def step(self, moved: Callable[[int], int]) -> None:
         """Follow a step of the gateway's clock."""
-        self.started = moved(self.started)
+        self.started, self.unrecorded_since = moved(self.started), moved(self.unrecorded_since)
         for presence in self.all():
             presence.since, presence.settled = moved(presence.since), moved(presence.settled)
             presence.stated_at, presence.arrived = moved(presence.stated_at), moved(presence.arrived)

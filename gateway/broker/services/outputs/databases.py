@@ -11,7 +11,6 @@ from gateway.broker.services.outputs.reach import (
     REACH_PREFIX,
     ROW_PREFIX,
     Former,
-    Period,
     Reach,
     unpack_formers,
     unpack_reach,
@@ -21,7 +20,7 @@ from gateway.common.base.destinations import output_id
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.output import OutputRow
 from gateway.common.status.outputs import FormerWriter
-from gateway.common.util.periods import joined
+from gateway.common.util.periods import Period, joined
 
 
 class Move(NamedTuple):

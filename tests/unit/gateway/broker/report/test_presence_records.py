@@ -6,7 +6,7 @@ import zlib
 import pytest
 
 from gateway.broker.core.model import presence
-from gateway.broker.report.presence_records import RETURN_MS
+from gateway.broker.core.model.presence import RETURN_MS
 from gateway.broker.report.state import INTERRUPTIONS_KEY, PRESENCE_KEY, STATE_KEY
 from tests.support.core.core_rig import connect
 from tests.support.presence.memory_gateway import MemoryGateway
@@ -115,17 +115,31 @@ def test_a_script_that_publishes_now_and_then_has_one_interruption(site):
     assert site.holes() == [("offline", 0, None)]
 
 
-@pytest.mark.parametrize(("silence_ms", "holds_s"), [(0, 24), (100_000, 100)])
-def test_a_sleeper_holds_for_three_pauses_or_for_its_declared_silence(site, silence_ms, holds_s):
+@pytest.mark.parametrize(
+    ("silence_ms", "pauses_s", "known_from", "holds_s"),
+    [(0, [8] * 5, 32, 24), (100_000, [8] * 5, 16, 24), (100_000, [8, 30, 90, 5, 50], 38, 100)],
+)
+def test_a_sleeper_holds_for_three_pauses_or_else_for_its_silence(site, silence_ms, pauses_s, known_from, holds_s):
     site.recorder.presences.declare({"#": silence_ms})
-    for count in range(5):
-        site.wait(8000)
+    for count, pause_s in enumerate(pauses_s):
+        site.wait(1000 * pause_s)
         sensor, last = site.device(), site.second
         site.say(sensor, count=count)
         sensor.drop()
     site.wait(120_000)
-    assert site.holes()[-1] == ("connection", last + holds_s, None)
-    assert len(site.holes()) == (1 if silence_ms else 2)  # it has been unknown until its pace was learnt
+    assert [hole[1:3] for hole in site.holes()] == [(8, known_from), (last + holds_s, None)]
+
+
+@pytest.mark.parametrize(("pause_s", "is_cut", "is_known"), [(50, False, True), (50, True, False), (70, False, False)])
+def test_a_declared_silence_covers_only_a_pause_on_one_connection(site, pause_s, is_cut, is_known):
+    site.recorder.presences.declare({"#": 60_000})
+    last = site.run(press := site.device(), 15, running=True)
+    if is_cut:
+        press.disconnect()
+    site.wait(1000 * pause_s)
+    assert [hole[1:] for hole in site.holes()] == [(last + 3, None)]
+    back = site.run(site.device() if is_cut else press, 1, running=True)
+    assert [hole[1:3] for hole in site.holes()] == [(last + 3, back)] * (not is_known)
 
 
 def test_a_device_that_dies_just_after_its_reconnect_is_no_sleeper(site):
@@ -274,6 +288,14 @@ def test_a_source_that_does_not_return_after_a_restart_is_lost_since_its_last_pr
     assert site.holes() == [("awaited", first, None)]
     site.wait(RETURN_MS)
     assert site.holes() == [("connection", first, None)]
+
+
+def test_a_source_that_a_crash_has_left_unsaved_confirms_its_values_when_it_returns(site):
+    site.wait(5000)
+    site.say(site.device(), timestamp=(changed := site.utc), running=True)
+    site.reboot(is_kill=True)
+    site.say(site.device(), timestamp=changed, running=True)
+    assert site.holes() == [("connection", 0, site.second, "confirmed")]
 
 
 def test_a_steady_plant_writes_no_row_of_presence(site):

@@ -2,8 +2,8 @@
 
 import pytest
 
+from gateway.broker.core.model.presence import RETURN_MS
 from gateway.broker.features.bridge_port import BridgePort
-from gateway.broker.report.presence_records import RETURN_MS
 from gateway.broker.services.nodes.bridge import Bridge
 from tests.support.core.core_rig import connect
 from tests.support.core.report_rig import ReportRig

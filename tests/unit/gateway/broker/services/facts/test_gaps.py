@@ -56,14 +56,14 @@ def test_a_sparkplug_device_has_only_its_own_sources():
 
 def test_a_device_on_a_topic_has_its_prefix_and_the_names_of_its_tags():
     (gap,) = gaps_of(SHOP, device="m1", confirmed=True)
-    assert (gap.names.split(), gap.except_names) == (["energy", "m1/", "phases/"], "")
+    assert (gap.names.split(), gap.except_names) == (["energy", "m1", "m1/", "phases/"], "")
     assert (gap.confirms_names, gap.ends_with_birth) == (True, False), "0.10.0 would confirm its neighbours too"
     assert unpack(pack([gap])[0]) == [gap]
 
 
 def test_the_names_without_a_prefix_are_those_of_no_device():
     (gap,) = gaps_of(SHOP, {SHOP: ["m2", "m3"]}, device="")
-    assert (gap.names, gap.except_names.split()) == ("", ["heat", "m2/", "m3/"])
+    assert (gap.names, gap.except_names.split()) == ("", ["heat", "m2", "m2/", "m3", "m3/"])
 
 
 def test_a_device_of_a_forgotten_node_or_topic_interrupts_everything_and_confirms_nothing():
@@ -71,7 +71,7 @@ def test_a_device_of_a_forgotten_node_or_topic_interrupts_everything_and_confirm
     assert all(matches(gap, "hall/gone", "uns/hall/gone/m1/x"))
     assert (gap.names, gap.ends_with_birth, gap.confirms_names) == ("", False, False)
     (gap,) = gaps_of("hall/gone", {"hall/gone": ["m1"]}, device="m1")
-    assert gap.names == "m1/"
+    assert gap.names == "m1\nm1/"
 
 
 def test_a_moved_topic_does_not_concern_the_others_of_its_series():
