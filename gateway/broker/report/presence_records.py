@@ -17,6 +17,7 @@ from gateway.broker.machines import sources
 from gateway.broker.report.ledger import Ledger
 from gateway.broker.report.records import ALL, key_of_note
 from gateway.broker.report.state import NEVER, PRESENCE_KEY, Previous
+from gateway.broker.report.traffic import WRITE_MS_PER_BYTE
 from gateway.common.status.report import CONNECTION, GATEWAY_DOWN
 
 
@@ -27,6 +28,7 @@ class PresenceRecords:
     def __init__(self, ledger: Ledger) -> None:
         self.listeners: list[Callable[[Note], None]] = []
         self._ledger, self._row = ledger, ledger.stored_presence
+        self._write_at = 0  # monotonic ms; a large row is written less often
         self._presences = ledger.port.presences
         self._cut_off = set(ledger.state.stopped_sources)  # the last stop has cost them messages
 
@@ -144,7 +146,8 @@ class PresenceRecords:
             if is_behind and not one.is_lost(utc):
                 state.behind.append(Absence(one.source, one.device, CONNECTION, one.known_until()))
         row = zlib.compress(json.dumps(entries, separators=(",", ":")).encode(), 3) if entries else b""
-        if row != self._row:
+        if row != self._row and (ledger.port.is_stopping() or ledger.now() >= self._write_at):
+            self._write_at = ledger.now() + WRITE_MS_PER_BYTE * len(row)
             self._row, ledger.archive.changes[PRESENCE_KEY] = row, row or None
 
     def resume(self, saved: int, previous: Previous) -> None:

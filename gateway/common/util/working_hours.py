@@ -8,6 +8,7 @@ from datetime import datetime, time, timedelta, tzinfo
 from typing import Final, NamedTuple
 lazy import zoneinfo
 
+from gateway.common.util.periods import joined
 from gateway.common.util.times import utc_ms, zone_text
 
 ALWAYS: Final = "always"
@@ -31,12 +32,7 @@ class WorkingHours(NamedTuple):
 
     def within(self, first: int, last: int) -> list[tuple[int, int]]:
         """Return the parts of a period that are working hours. All times are UTC ms."""
-        parts: list[tuple[int, int]] = []
-        for start, end in sorted(self._around(max(first, last - DAYS_MAX * 86_400_000), last)):
-            if parts and start <= parts[-1][1]:
-                parts[-1] = (parts[-1][0], max(end, parts[-1][1]))
-            else:
-                parts.append((start, end))
+        parts = joined(self._around(max(first, last - DAYS_MAX * 86_400_000), last))
         return [(max(start, first), min(end, last)) for start, end in parts if start <= last and end > first]
 
     def expected_ms(self, since: int, now: int) -> int | None:

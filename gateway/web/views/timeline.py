@@ -30,6 +30,7 @@ from gateway.common.status.report import (
     sources_to_show,
     titles_in,
 )
+from gateway.common.util.periods import joined
 from gateway.common.util.units import count
 from gateway.manage.delivery.gap_ids import gap_kind
 from gateway.manage.delivery.report_events import NAMED_MAX, by_event, cause_text, machines_of, machines_text
@@ -166,13 +167,7 @@ def arrivals(rows: Sequence[traffic.TrafficRow], since: int, until: int) -> list
     for row in rows:
         if row.first <= until and row.last >= since:
             spans += ((run.first, run.last) for runs in row.runs().values() for run in runs)
-    found: list[CoveredSpan] = []
-    for first, last in sorted(span for span in spans if since <= span[1] and span[0] <= until):
-        if found and first <= found[-1][1] + (until - since) // COLUMNS:
-            found[-1] = found[-1][0], max(found[-1][1], last)
-        else:
-            found.append((first, last))
-    return found
+    return joined((span for span in spans if since <= span[1] and span[0] <= until), (until - since) // COLUMNS)
 
 
 def _within(spans: Iterable[CoveredSpan], first: int, last: int) -> Iterator[CoveredSpan]:

@@ -144,7 +144,7 @@ def work(fleet):
         send(robot, *shorter_array(now + 4000, 4, alias))
         time.sleep(1)
         send(robot, *messages.ndeath())
-    time.sleep(50)
+    time.sleep(110)
 
 
 def values_of(fleet, gateway, name):

@@ -77,6 +77,9 @@ def of_node(core: Core, connection: Connection, route: Route, source: NodeTopic,
     presence = presence_of(core, route, utc)
     if presence is None:
         return
+    node, is_from_buffer = presence.node, not is_live or (source.kind == DDATA and core.nodes.scan.historical)
+    if node is not None and is_from_buffer and source.node.connection is not None:  # its device may have died since
+        presence = node
     presences.hear(presence, carrier, utc, utc)
     presence.arrived = utc
     if is_live and source.kind <= DBIRTH:

@@ -211,7 +211,8 @@ class Presences:
             if device in devices:
                 return devices[device]
             if None in devices and not is_of_node:
-                self.forget(devices[None], since)
+                others = devices.pop(None)
+                others.device, devices[""] = "", others
         if self._count >= SOURCES_MAX:
             self._give_up_oldest(since)
         may_be_returning = self.unrecorded_since > 0 and since <= self.started + RETURN_MS
@@ -249,7 +250,7 @@ class Presences:
         time = utc if is_of_present else own_time
         self.hear(presence, carrier, time, utc)
         is_on_time = presence.rhythm.learn(time)
-        presence.note_delay(time, utc, is_on_time or time > carrier.opened_at())
+        presence.note_delay(time, utc, (is_on_time and presence.may_hold) or time > carrier.opened_at())
         if time < max(presence.settled, carrier.opened_at()):
             self.fill(presence, time)
         presence.reading_time, presence.stated_at, presence.arrived = own_time, time, utc
@@ -356,4 +357,6 @@ class Presences:
         for presence in self.all():
             presence.since, presence.settled = moved(presence.since), moved(presence.settled)
             presence.stated_at, presence.arrived = moved(presence.stated_at), moved(presence.arrived)
-            presence.rhythm.scanned_at = moved(presence.rhythm.scanned_at)
+            presence.left_at, presence.rhythm.scanned_at = moved(presence.left_at), moved(presence.rhythm.scanned_at)
+            if (note := presence.unconfirmed) is not None:
+                presence.unconfirmed = note._replace(first=moved(note.first), last=moved(note.last))

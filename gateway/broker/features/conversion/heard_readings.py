@@ -8,6 +8,7 @@ from gateway.broker.core.model.presence import PROMPT_MS, Carrier, Presence, Pre
 from gateway.broker.core.model.session import Connection, Route
 from gateway.broker.core.model.sparkplug_nodes import DBIRTH, NDEATH
 from gateway.broker.features.conversion.state import conversion_of
+from gateway.common.base.value_options import DEFAULTS
 from gateway.common.status.report import UNREADABLE
 from gateway.values.ties.readings import TimedReading
 
@@ -45,16 +46,15 @@ def _hear_device(
 ) -> None:
     presences, since = core.presences, min(readings[0].time, int(utc))
     if device:
-        name = hearing.stored_source(core, route.name)[0]
-        presence = presences.of(name, device, since) if name else None
+        presence = _presence_of_device(core, route, device, since)
     else:
         presence = hearing.presence_of(core, route, since)
     if presence is None:
         return
     newest, unconfirmed = readings[-1].time, presence.unconfirmed
-    is_restated = newest == presence.reading_time
+    is_restated, is_newest = newest == presence.reading_time, newest >= presence.reading_time
     _read_all(core, presence, carrier, readings, utc)
-    if may_confirm and presence.unconfirmed is not None:
+    if may_confirm and is_newest and presence.unconfirmed is not None:
         is_back = presence.unconfirmed is not unconfirmed
         is_present = utc - newest <= PROMPT_MS or not presence.rhythm.pause  # else it begins a buffer
         if is_restated or (is_back and is_present):
@@ -63,10 +63,24 @@ def _hear_device(
                 presences.confirm(presence, utc)
 
 
+def _presence_of_device(core: Core, route: Route, device: str, since: int) -> Presence | None:
+    """A split of a topic gives all its values new names, so the presence of the former names ends without a note."""
+    presences, source = core.presences, hearing.stored_source(core, route.name)[0]
+    whole = presences.by_source[source].get(None) if source in presences.by_source else None
+    if whole is not None:
+        options = core.limits.source_options.for_topic(route.name, route.reading_options or DEFAULTS)
+        if options.device_field or conversion_of(core).watch.is_split(route.name):
+            presences.forget(whole, since)
+    return presences.of(source, device, since) if source else None
+
+
 def _read_all(core: Core, presence: Presence, carrier: Carrier, readings: list[TimedReading], utc: i64) -> None:
-    """Beside a new reading, old ones only repeat steady values. By themselves, they come from a buffer."""
+    """Beside a new reading, old ones only repeat steady values. By themselves, they come from a buffer.
+
+    A source that is lost is heard by any reading, since its clock may have been set back.
+    """
     presences, newest, known = core.presences, readings[-1], presence.reading_time
-    is_late = newest.time < known and utc - newest.time > PROMPT_MS
+    is_late = newest.time < known and utc - newest.time > PROMPT_MS and not presence.is_lost(utc)
     for reading in readings:
         if is_late:
             presences.fill(presence, reading.time)

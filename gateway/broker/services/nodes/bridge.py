@@ -76,6 +76,7 @@ class Bridge:
                 self.observer.forget(event.node.key)
                 self._port.state_port.keep(KEY + event.node.key, None, now)
                 self.upgrades.forget(event.node.key)
+                self._keys = {source: key for source, key in self._keys.items() if key != event.node.key}
             else:
                 self._keys[self._port.source_of(event.node.key)] = event.node.key
             is_new_connection = event.kind == BORN and event.connection is not self.observer.of(event.node.key).client

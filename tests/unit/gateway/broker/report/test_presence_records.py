@@ -160,6 +160,22 @@ def test_each_device_of_a_topic_has_its_own_presence(site, field):
     assert [(hole[0], *hole[2:]) for hole in site.holes()] == [("silence", None, "b")]
 
 
+def test_the_other_values_of_a_topic_keep_their_presence_when_a_device_joins_it(site):
+    site.say(press := site.device(), running=True)
+    site.say(site.device("lathe"), device_id="a", level=1)
+    press.drop()
+    assert site.holes() == [("connection", 0, None, "")]
+
+
+def test_a_logger_whose_clock_goes_back_is_not_lost(site):
+    logger = site.device()
+    for batch in range(12):
+        site.wait(30_000)
+        for age_s in range(29, -1, -1):
+            site.say(logger, timestamp=site.utc - 1000 * age_s - 3_600_000 * (batch > 2), running=True)
+    assert site.recorder.presences.absences() == []
+
+
 def test_an_unreadable_message_makes_its_source_unknown_until_a_readable_one(site):
     press = site.device()
     site.say(press, running=True)
@@ -238,6 +254,8 @@ def test_a_sparkplug_device_has_interruptions_of_its_own_only_beyond_those_of_it
     node.put("spBv1.0/g/DDEATH/n/a", spb.payload(time=site.utc, seq=4), 0)
     died = site.second
     site.wait(5000)
+    late = spb.payload(spb.metric("level", historical=True), time=site.utc - 5500, seq=5)
+    node.put("spBv1.0/g/DDATA/n/a", late, 0)
     node.link.send(PING)
     node.drop()
     left = site.second
