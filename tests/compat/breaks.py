@@ -17,6 +17,10 @@ OF_INTERFACE: dict[str, str] = {
 # Differences in the answers to script.py, as "STEP | PATH: ...", such as r"\w+: output show .* \| \.json\.gzip"
 OF_ANSWERS: dict[str, str] = {
     r"(.*\.history|\w+: history show \| \.json)\.(offered|without): ": _CONSTANT_FIELDS,
+    r"(faults|changed|rights): .* \| \.json.*\.interruptions": "is now an interruption",
+    r"(faults|changed|rights): .* \| \.json.*\.(inflight|queued|matched|received|acknowledged|stored_at|counters\.\w+): ": (
+        "get a bad row"
+    ),
 }
 
 

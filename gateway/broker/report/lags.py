@@ -12,7 +12,7 @@ from gateway.broker.core.model.outcomes import CONFIRMED, HOUR_MS, JOIN_MS
 from gateway.broker.machines import sources
 from gateway.broker.report.records import INTERRUPTIONS, Gap, Interval, Key, Records, joined
 from gateway.common.base.acl import covers
-from gateway.common.status.report import MISDATED
+from gateway.common.status.report import CRASH, GATEWAY_DOWN, MISDATED
 from gateway.common.util.filter_index import FilterIndex
 
 # The causes of the intervals. Each is followed by the lag's ms.
@@ -43,7 +43,8 @@ class RecordedLags:
 
     def measured(self, gap: Gap) -> list[Measured]:
         """Return one period for each source that had a lag during a gap."""
-        if gap.cause == MISDATED:  # there, the gateway's clock was off
+        # For the first, the gateway's clock was off. The others come with interruptions in the values' own time.
+        if gap.cause in (MISDATED, GATEWAY_DOWN, CRASH):
             return []
         if gap.id == INTERRUPTIONS:
             return self._of_interruption(gap)

@@ -141,7 +141,9 @@ class PresenceRecords:
         state.absences, state.behind, entries = self.absences(), [], []
         for one in self._presences.all():
             margin_ms = max(one.timeout_ms(), PROMPT_MS)
-            entries.append((one.source, one.device, one.rhythm.pause, one.rhythm.repeats, one.has_visited, margin_ms))
+            entries.append(
+                (one.source, one.device, one.rhythm.pause, one.rhythm.is_proven(), one.has_visited, margin_ms)
+            )
             is_behind = one.known_until() < utc - (0 if ledger.port.is_stopping() else margin_ms)
             if is_behind and not one.is_lost(utc):
                 state.behind.append(Absence(one.source, one.device, CONNECTION, one.known_until()))

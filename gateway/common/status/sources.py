@@ -54,8 +54,8 @@ class SourceFacts(TypedDict):
     nodes: dict[str, bool]  # whether each Sparkplug node is online
     alarms: list[AlarmRow]  # the problems of the health
     inputs: dict[str, str]  # the state of each input's connection
-    lost: list[str]  # the topics and nodes that are interrupted, or have such a device
-    heard: list[str]  # likewise, those that are not
+    cut_off: list[str]  # the topics and nodes that are interrupted, or have such a device
+    heard: NotRequired[list[str]]  # likewise, those that are not; 0.10.0 lacks it
 
 
 class PauseRow(TypedDict):

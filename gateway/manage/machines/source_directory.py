@@ -69,8 +69,7 @@ NO_FACTS: Final[SourceFacts] = {
     "nodes": {},
     "alarms": [],
     "inputs": {},
-    "lost": [],
-    "heard": [],
+    "cut_off": [],
 }
 
 
@@ -181,7 +180,7 @@ class _Directory:
         self._replaced_nodes: set[str] = set()  # by filter
         self._by_client: dict[tuple[str, str], SourceSummary] = {}  # the machines, by login and client id
         self._of_lines = set(facts["of_lines"])
-        self._lost, self._heard = index_of(facts["lost"]), index_of(facts["heard"])
+        self._lost, self._heard = index_of(facts["cut_off"]), index_of(facts.get("heard", ()))
         self._declared = settings.machines
         self._records = Records(self._declared, self._known, [*accounts.devices, *accounts.without_role])
         self._add_devices()

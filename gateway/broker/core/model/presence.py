@@ -3,7 +3,8 @@
 A source is a topic, a device with its own prefix on a topic, a Sparkplug node or device, or a PLC. Its proof:
 
 - A source that repeats its values at a pace, or connects for each message, *holds* for three pauses after each reading.
-- Any other source is known while its *carrier* answers: the connection that has brought its last message.
+- Any other source is known while its *carrier* answers: the connection that has brought its last message. If it has a
+  heartbeat, or a pace that may be chance, that ends three pauses after its last message.
 
 So no end has to be noticed. When a source is heard again, the time since its last proof becomes a ``Note`` for the
 report. Times are UTC ms, by the values' own times. ``report/presence_records.py`` stores what is here.
@@ -116,7 +117,12 @@ class Presence:
         self.is_forgotten: bool = False  # routes must look up another one
 
     def is_paced(self) -> bool:
-        return self.rhythm.repeats and self.rhythm.pause > 0 and self.may_hold
+        return self.may_hold and self.rhythm.is_proven()
+
+    def limit_ms(self) -> i64:
+        """Return for how long after a message its carrier is proof, or 0 for ever."""
+        pause = self.rhythm.longest_pause()
+        return max(PAUSES * pause, HOLD_MS_MIN) if pause else 0
 
     def is_sleeper(self) -> bool:
         carrier = self.carrier
@@ -130,8 +136,9 @@ class Presence:
     def longest_pause_ms(self) -> i64:
         """Return within how long its next reading shows that it has held. A lost connection voids its ``silence``."""
         carrier = self.carrier
-        may_pause = self.is_sleeper() or (self.is_paced() and carrier is not None and not carrier.ended_by)
-        return max(self.hold_ms(), self.silence_ms if may_pause else 0)
+        is_open = carrier is not None and not carrier.ended_by
+        pause_ms = self.hold_ms() or (self.limit_ms() if is_open else 0)
+        return max(pause_ms, self.silence_ms if self.is_sleeper() or (is_open and pause_ms) else 0)
 
     def known_until(self) -> i64:
         if self.ended_by:
@@ -141,7 +148,8 @@ class Presence:
             ahead_ms = min(ahead_ms, self.rhythm.pause)
         until = max(self.settled, self.stated_at + ahead_ms)
         if carrier is not None and not self.is_paced() and not self.lag_ms:
-            return max(until, carrier.heard_at())
+            limit_ms = self.limit_ms()
+            return max(until, min(carrier.heard_at(), self.arrived + limit_ms) if limit_ms else carrier.heard_at())
         return until
 
     def unknown_since(self) -> i64:
@@ -162,19 +170,22 @@ class Presence:
 
     def is_carried(self) -> bool:
         carrier = self.carrier
-        return carrier is not None and not carrier.ended_by and not self.ended_by and not self.is_paced()
+        if carrier is None or carrier.ended_by or self.ended_by or self.is_paced():
+            return False
+        limit_ms = self.limit_ms()
+        return not limit_ms or carrier.heard_at() <= self.arrived + limit_ms + PAUSES * self.lag_ms
 
     def is_lost(self, utc: i64) -> bool:
         """Otherwise it is known, or its next message may yet show that it was."""
         if self.ended_by and self.ended_by != GATEWAY_DOWN:
             return True
-        return not self.is_carried() and self.is_overdue(utc)
+        return (self.limit_ms() > 0 or not self.is_carried()) and self.is_overdue(utc)
 
     def cause(self) -> str:
         carrier = self.carrier
         if self.ended_by or carrier is None:
             return CONNECTION if self.ended_by in ("", GATEWAY_DOWN) else self.ended_by
-        return carrier.ended_by or (SILENCE if self.is_paced() else CONNECTION)
+        return carrier.ended_by or (SILENCE if self.limit_ms() else CONNECTION)
 
     def note_delay(self, time: i64, utc: i64, could_be_prompt: bool) -> None:
         if utc - time <= PROMPT_MS:
@@ -236,7 +247,8 @@ class Presences:
         is_first = former is None and not presence.ended_by
         if not is_first and not (carrier is former and presence.is_carried()):
             is_due = utc - time <= PROMPT_MS or not (presence.ended_by or presence.is_overdue(utc))
-            pause_ms = 0 if presence.ended_by else presence.longest_pause_ms()
+            may_have_held = not presence.ended_by and (carrier is former or presence.hold_ms() > 0)
+            pause_ms = presence.longest_pause_ms() if may_have_held else 0
             has_held = is_due and pause_ms > 0 and time <= max(presence.stated_at, presence.settled) + pause_ms
             if not has_held:
                 self._interrupt(presence, max(time, self.started) if is_due else utc)
@@ -258,7 +270,7 @@ class Presences:
 
     def fill(self, presence: Presence, time: i64) -> None:
         """Take a reading from a buffer. Two such readings cover the time between them, if that is at most 3 pauses."""
-        reach_ms = PAUSES * presence.rhythm.pause // 2
+        reach_ms = PAUSES * (presence.rhythm.pause or presence.rhythm.longest_pause()) // 2
         if reach_ms and presence.since <= time <= max(presence.settled, self.started):
             self.note_filled(presence, time - reach_ms, time + reach_ms)
 

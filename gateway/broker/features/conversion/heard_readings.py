@@ -66,11 +66,11 @@ def _hear_device(
 def _presence_of_device(core: Core, route: Route, device: str, since: int) -> Presence | None:
     """A split of a topic gives all its values new names, so the presence of the former names ends without a note."""
     presences, source = core.presences, hearing.stored_source(core, route.name)[0]
-    whole = presences.by_source[source].get(None) if source in presences.by_source else None
-    if whole is not None:
+    known = presences.by_source.get(source)
+    if known is not None and device not in known and (former := known.get(None) or known.get("")) is not None:
         options = core.limits.source_options.for_topic(route.name, route.reading_options or DEFAULTS)
         if options.device_field or conversion_of(core).watch.is_split(route.name):
-            presences.forget(whole, since)
+            presences.forget(former, since)
     return presences.of(source, device, since) if source else None
 
 
@@ -93,10 +93,11 @@ def _read(presences: Presences, presence: Presence, carrier: Carrier, reading: T
     rhythm, former = presence.rhythm, presence.carrier
     scanned_at, presence.is_dated = rhythm.scanned_at, reading.is_dated
     is_on_time = presences.read(presence, carrier, reading.time, utc)
-    if rhythm.scanned_at != scanned_at and presence.may_hold and not rhythm.repeats:
-        before, is_unprompted = rhythm.last_reading, former is not None and not former.ended_by
-        rhythm.repeats = is_on_time and is_unprompted and isinstance(before, TimedReading) and reading.repeats(before)
-        rhythm.last_reading = None if rhythm.repeats else reading
+    if rhythm.scanned_at != scanned_at and presence.may_hold:
+        before, rhythm.last_reading = rhythm.last_reading, reading
+        if isinstance(before, TimedReading) and former is not None and not former.ended_by:
+            rhythm.note_content(reading.content == before.content and reading.series.digest == before.series.digest)
+            rhythm.repeats = rhythm.repeats or (is_on_time and reading.repeats(before))
 
 
 def _end_readable(core: Core, route: Route, carrier: Carrier, utc: i64) -> None:

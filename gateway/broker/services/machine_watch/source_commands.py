@@ -83,7 +83,7 @@ def _facts(context: Context, added: AddedSources, alarms: list[AlarmRow]) -> dic
         "of_lines": filter(added.takers.takes, router.port(LinePort).sources()),
         "nodes": {node.key: node.is_online() for node in nodes},
         "alarms": iter(alarms),
-        "lost": (absence.source for absence in (context.recorder.presences.absences() if context.recorder else ())),
+        "cut_off": (absence.source for absence in (context.recorder.presences.absences() if context.recorder else ())),
         "heard": iter(context.recorder.presences.heard() if context.recorder else ()),
         "inputs": {row["name"]: row["state"] for row in context.broker_status()["inputs"]},
     }

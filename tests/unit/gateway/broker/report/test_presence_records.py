@@ -27,7 +27,7 @@ class Site(MemoryGateway):
     def say(self, client, topic="press", **values):
         client.link.send(client.wire.publish(topic, json.dumps(values).encode(), 0))
 
-    def run(self, client, count=6, pause_ms=1000, topic="press", **values):
+    def run(self, client, count=10, pause_ms=1000, topic="press", **values):
         """Send a counter beside the values, and return the second of the last message."""
         for _ in range(count):
             self.wait(pause_ms)
@@ -87,6 +87,25 @@ def test_a_source_that_repeats_values_holds_for_three_pauses_although_its_connec
     site.wait(30_000)
     hub.link.send(PING)
     assert site.holes() == [("silence", last + 12, None)] * is_paced
+
+
+def test_a_pace_that_may_be_chance_does_not_outlast_the_connection(site):
+    last = site.run(press := site.device(), 5, 20_000, setpoint=5)
+    press.drop()
+    site.wait(45_000)
+    back = site.run(site.device(), 1, setpoint=5)
+    assert [hole[:3] for hole in site.holes()] == [("connection", last, back)]
+
+
+def test_a_heartbeat_between_changes_shows_a_death_behind_a_hub(site):
+    hub, level = site.device(), 0
+    for pause_s, is_change in [(7, 1), (20, 0), (4, 1), (11, 1), (20, 0), (9, 1), (2, 1), (20, 0), (13, 1)]:
+        site.wait(1000 * pause_s)
+        site.say(hub, level=(level := level + is_change))
+    last = site.second
+    site.wait(90_000)
+    hub.link.send(PING)
+    assert site.holes() == [("silence", last + 60, None)]
 
 
 def test_an_outage_does_not_become_the_pace(site):
@@ -158,6 +177,16 @@ def test_each_device_of_a_topic_has_its_own_presence(site, field):
         for name in "ab" if count < 20 else "a":
             site.say(lathes[name], **{field: name}, running=True, count=count)
     assert [(hole[0], *hole[2:]) for hole in site.holes()] == [("silence", None, "b")]
+
+
+def test_a_split_topic_leaves_no_interruption_of_its_former_names(site):
+    for _ in range(2):
+        meters = [site.device(name) for name in "abc"]
+        for count in range(150):
+            site.wait(1000)
+            site.say(meters[count % 3], meter_id=f"m{count % 3}", kwh=count, ok=True)
+        assert site.recorder.presences.absences() == []
+        site.reboot()
 
 
 def test_the_other_values_of_a_topic_keep_their_presence_when_a_device_joins_it(site):
