@@ -7,6 +7,7 @@ that name the break, such as "`--original`".
 import re
 
 _CONSTANT_FIELDS = "`offered` and `without`"
+_COUNTS_OF_MESSAGES = r"inflight|queued|matched|received|acknowledged|stored_at|counters\.\w+"
 
 # Lines of interface.txt, such as r"cli forebay resend --original\b"
 OF_INTERFACE: dict[str, str] = {
@@ -18,9 +19,7 @@ OF_INTERFACE: dict[str, str] = {
 OF_ANSWERS: dict[str, str] = {
     r"(.*\.history|\w+: history show \| \.json)\.(offered|without): ": _CONSTANT_FIELDS,
     r"(faults|changed|rights): .* \| \.json.*\.interruptions": "is now an interruption",
-    r"(faults|changed|rights): .* \| \.json.*\.(inflight|queued|matched|received|acknowledged|stored_at|counters\.\w+): ": (
-        "get a bad row"
-    ),
+    rf"(faults|changed|rights): .* \| \.json.*\.({_COUNTS_OF_MESSAGES}): ": "get a bad row",
 }
 
 
