@@ -103,6 +103,15 @@ class PresenceRecords:
         for presence in self._matching(is_retired):
             self._presences.forget(presence, self._ledger.utc())
 
+    def follow_replacements(self) -> None:
+        """Forget each source whose values are now stored under another, since it is heard under that name."""
+
+        def is_moved(source: str) -> bool:
+            topic = source.replace("/+/", "/NDATA/").removesuffix("/#") if sources.node_of(source) else source
+            return self._ledger.port.stored_source(topic) != source
+
+        self.retire(is_moved)
+
     def _matching(self, is_wanted: Callable[[str], bool]) -> list[Presence]:
         return [presence for presence in self._presences.all() if is_wanted(presence.source)]
 
@@ -167,6 +176,7 @@ class PresenceRecords:
         for absence in state.absences:
             self._expect(absence.source, absence.device, absence.since).ended_by = absence.cause
         self.retire(lambda source: source.endswith("#") and not sources.node_of(source))  # a filter is never heard
+        self.follow_replacements()
         if previous.crashed or (previous.alive and not state.presence_since):
             presences.unrecorded_since = saved
         state.presence_since = state.presence_since or presences.started

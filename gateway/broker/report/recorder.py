@@ -365,6 +365,7 @@ class Recorder:
     @_guarded
     def reloaded(self) -> None:
         """Check all destinations after a change of the settings, the users or the ACL."""
+        self.presences.follow_replacements()
         self.collect()
         for sid in self._port.sids():
             self._destinations.check(sid, self._reader.collected_at)

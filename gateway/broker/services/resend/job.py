@@ -175,7 +175,7 @@ class ResendJob:
         except Exception as error:  # the caller waits for an answer
             self._context.log.defect("resend", error)
             self._stop(f"internal error: {type(error).__name__}", state["from"])
-        state["not_stored"] = _within(self._missing, state["from"], state["to"])
+        state["not_stored"] = periods_within(self._missing, state["from"], state["to"])
         state["done"] = True
         self._deferred.clear()
         self._foreign, self._copier = None, Copier("")  # a finished job stays, for its counts
@@ -475,7 +475,7 @@ class ResendJob:
                 known[-1:] = joined([*known[-1:], Interval(original.arrived, original.arrived, 1, 0)], JOIN_MS)
 
 
-def _within(ranges: list[tuple[int, int]], since: int, until: int) -> list[Period]:
+def periods_within(ranges: list[tuple[int, int]], since: int, until: int) -> list[Period]:
     """Clip ranges to a period, and merge those that overlap. An end of 0 is open."""
     clipped = [(max(begin - MARGIN_MS, since), min(end or until, until)) for begin, end in ranges]
     merged = periods.joined(((first, last) for first, last in clipped if first <= last), most=PERIODS_MAX)

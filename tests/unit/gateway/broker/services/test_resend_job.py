@@ -17,7 +17,7 @@ from gateway.broker.history.stored_message import StoredMessage
 from gateway.broker.services.base import Context
 from gateway.broker.services.resend import job as module
 from gateway.broker.services.resend.copies import as_historical
-from gateway.broker.services.resend.job import MARGIN_MS, PERIODS_MAX, ROW_KEY, ResendJob, periods
+from gateway.broker.services.resend.job import MARGIN_MS, PERIODS_MAX, ROW_KEY, ResendJob, periods_within
 from gateway.broker.services.resend.waiting import SLICE
 from gateway.common.base.output_notes import LogPosition
 from gateway.common.settings.groups.source import SourceRules
@@ -270,12 +270,12 @@ async def test_message_that_is_still_queued_is_not_copied():
     ],
 )
 def test_missing_ranges_are_clipped_to_the_period_and_merged(ranges, expected):
-    found = periods([(begin + MARGIN_MS, end) for begin, end in ranges], 10, 90)
+    found = periods_within([(begin + MARGIN_MS, end) for begin, end in ranges], 10, 90)
     assert [(period["from"], period["to"]) for period in found] == expected
 
 
 def test_beyond_the_limit_the_last_missing_period_covers_the_rest():
-    found = periods([(hour * HOUR, hour * HOUR) for hour in range(1, 2 * PERIODS_MAX + 1)], 0, 1000 * HOUR)
+    found = periods_within([(hour * HOUR, hour * HOUR) for hour in range(1, 2 * PERIODS_MAX + 1)], 0, 1000 * HOUR)
     assert (len(found), found[-1]["to"]) == (PERIODS_MAX, 2 * PERIODS_MAX * HOUR)
 
 

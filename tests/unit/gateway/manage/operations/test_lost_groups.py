@@ -23,9 +23,9 @@ def plant(tmp_path):
 
 def connect(plant, names):
     wires = {name: plant.gateway.wire(name) for name in names}
-    for _ in range(3):
+    for power in range(3):  # an unchanged value would show a heartbeat
         for name, wire in wires.items():
-            wire.publish_done(f"plant/{name}/power", b"1")
+            wire.publish_done(f"plant/{name}/power", b"%d" % power)
         time.sleep(6)
     return wires
 

@@ -40,7 +40,8 @@ def test_the_interruption_of_a_machine_lasts_until_it_gets_a_used_meter(tmp_path
         used.publish_done("plant/used/total", b"6")
         time.sleep(70)
         rows = plant.call(sources.show, "old")["interruptions"]
-        (hole,) = [row for row in rows if row["source"].startswith("plant/old")]
+        (hole,) = [row for row in rows if row["cause"] == "connection" and row["source"].startswith("plant/old")]
+        assert not [row for row in rows if row["ongoing"] and row["source"].startswith("plant/used")]
         assert not hole["ongoing"] and 130_000 <= hole["to"] - hole["from"] <= 160_000
         assert shown(plant, "old") == [("plant/old/total", "6")]
 
