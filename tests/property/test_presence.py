@@ -8,7 +8,8 @@ import os
 from tests.support.presence.memory_gateway import MemoryGateway
 from tests.support.presence.model import play
 
-SEEDS = range(int(os.environ.get("PRESENCE_SEEDS", "3")))
+CHANCE_PACE = 637  # a seed in which a door seems to have a pace when the gateway stops
+SEEDS = {*range(int(os.environ.get("PRESENCE_SEEDS", "3"))), CHANCE_PACE}
 
 
 def test_complete_periods_are_right_and_knowable_periods_are_complete(subtests):

@@ -151,7 +151,7 @@ class PresenceRecords:
         for one in self._presences.all():
             margin_ms = max(one.timeout_ms(), PROMPT_MS)
             entries.append(
-                (one.source, one.device, one.rhythm.pause, one.rhythm.is_proven(), one.has_visited, margin_ms)
+                (one.source, one.device, one.rhythm.sure_pause(), one.rhythm.is_proven(), one.has_visited, margin_ms)
             )
             is_behind = one.known_until() < utc - (0 if ledger.port.is_stopping() else margin_ms)
             if is_behind and not one.is_lost(utc):

@@ -280,6 +280,7 @@ class Plant:
             OnChange(self, "door", self.hub),
         ]
         self.told = {}  # the figures that have been complete, by machine and period
+        self._told_at = {}  # likewise: since when
 
     @property
     def now(self):
@@ -316,14 +317,16 @@ class Plant:
         self.kills += [(stopped - CRASH_MS, self.now)] if is_kill else []
 
     def look(self):
-        """No complete figure changes. Only a kill can take one back, since the gateway saves once a minute."""
+        """No complete figure changes. Only a kill can take back a recent one, since the gateway saves once a minute."""
         periods = range(self.first, self.now - PERIOD_MS, PERIOD_MS)
         found = self.gateway.figures(self.machines, periods)
         self.figures = {key: figure and _by_level(figure) for key, figure in found.items()}
         for (machine, first), told in self.told.items():
             figure = self.figures.get((machine, first))
-            assert figure == told or (figure is None and self._is_before_kill(first)), self._where(machine, first)
+            is_taken_back = figure is None and self._is_before_kill(self._told_at[machine, first])
+            assert figure == told or is_taken_back, self._where(machine, first)
         self.told |= {key: figure for key, figure in self.figures.items() if figure is not None}
+        self._told_at = dict.fromkeys(self.told, self.now) | self._told_at
 
     def _is_before_kill(self, first):
         return any(first <= end and first + PERIOD_MS >= start for start, end in self.kills)

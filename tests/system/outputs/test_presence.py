@@ -64,7 +64,8 @@ class RealGateway:
 
     def figures(self, machines, periods):
         query = _FIGURES.format(first=periods.start, last=periods.stop - 1, length=PERIOD_MS)
-        rows = self._database.query(query) if self._database.has_table() else []
+        [(has_facts,)] = self._database.query("SELECT to_regclass('forebay_values_catalog') IS NOT NULL")
+        rows = self._database.query(query) if has_facts else []
         found = {
             (source, name, first): list(zip(levels, map(int, ms), strict=True))
             for source, name, first, levels, ms in rows

@@ -270,7 +270,7 @@ class Presences:
 
     def fill(self, presence: Presence, time: i64) -> None:
         """Take a reading from a buffer. Two such readings cover the time between them, if that is at most 3 pauses."""
-        reach_ms = PAUSES * (presence.rhythm.pause or presence.rhythm.longest_pause()) // 2
+        reach_ms = PAUSES * presence.rhythm.sure_pause() // 2
         if reach_ms and presence.since <= time <= max(presence.settled, self.started):
             self.note_filled(presence, time - reach_ms, time + reach_ms)
 

@@ -32,8 +32,12 @@ class Rhythm:
         self._last_pause: i64 = 0
         self._equal_pauses: i64 = 0
 
+    def sure_pause(self) -> i64:
+        """Return the pause if it cannot be chance, or 0."""
+        return self.pause if self._trust >= _TRUST_PROVEN or self._heartbeats >= _HEARTBEATS else 0
+
     def is_proven(self) -> bool:
-        return self.repeats and self.pause > 0 and (self._trust >= _TRUST_PROVEN or self._heartbeats >= _HEARTBEATS)
+        return self.repeats and self.sure_pause() > 0
 
     def longest_pause(self) -> i64:
         """Return after how long the source seems to send again even without a change, or 0."""
